@@ -4,6 +4,7 @@
 //! writes.
 #![cfg(target_os = "linux")]
 
+mod cleanup;
 #[path = "../support/grpc_client.rs"]
 #[allow(dead_code, reason = "this test uses its part")]
 mod client;

@@ -1,5 +1,5 @@
 //! The flusher is the thread that writes memtables to tables. While there is nothing to flush, it sweeps rows that
-//! floors cover.
+//! floors cover, and runs [cleanups](super::cleanup).
 
 #[cfg(test)]
 use std::sync::atomic::Ordering;
@@ -9,11 +9,15 @@ use std::{mem, thread};
 
 use bytes::Bytes;
 
+use super::cleanup::Cleanup;
 use super::commit::{Commits, Queue};
 use super::disk_space::Work;
 use super::metadata;
 use super::objects::sweep::{Step, StepOutcome, Sweeper};
+use super::tree::layers::Tombstones;
 use super::tree::memtable::{Memtable, SequenceNumber};
+use super::tree::transient::TransientRows;
+use crate::domain::dot::Time;
 use crate::store::pacing::{HOLD_INTERVAL, RemovalPacer};
 use crate::support::receipt::watermark::LogPosition;
 use crate::support::receipt::{FailureKind, StoreError};
@@ -30,6 +34,9 @@ pub(super) struct Flusher<'a> {
     left: Option<Frozen>,
     /// Paces the sweep while it has work.
     pacer: Option<RemovalPacer>,
+    cleanup: Option<Cleanup>,
+    /// The steps that sweeps may take before another cleanup begins, so that neither starves the other.
+    sweep_steps_owed: usize,
 }
 
 /// A memtable that takes no more rows and will be written to the tables.
@@ -41,9 +48,16 @@ pub(super) struct Frozen {
     pub(super) is_last: bool,
 }
 
+struct PreparedStep {
+    step: Step,
+    tombstones: Tombstones,
+    /// The sequence number of the rows that were read.
+    seen: SequenceNumber,
+}
+
 impl<'a> Flusher<'a> {
     pub(super) fn new(commits: &'a Commits) -> Self {
-        Self { commits, left: None, pacer: None }
+        Self { commits, left: None, pacer: None, cleanup: None, sweep_steps_owed: 0 }
     }
 
     /// The same flusher, but it begins with a memtable that is frozen already.
@@ -96,7 +110,8 @@ impl<'a> Flusher<'a> {
     fn check_room(&self, memtable: &Memtable) -> Result<(), StoreError> {
         let space = self.commits.space();
         let value_bytes = || memtable.last_versions().filter_map(|(_, value)| Some(value?.len() as u64)).sum();
-        let admitted = space.admit_flush(memtable.size_bytes() as u64).or_else(|_| space.admit_flush(value_bytes()));
+        let admitted =
+            space.admit_flush(memtable.expanded_bytes() as u64).or_else(|_| space.admit_flush(value_bytes()));
         admitted.map_err(|error| StoreError::Failed {
             kind: FailureKind::of(&error),
             reason: format!("cannot write table files: {error}"),
@@ -115,12 +130,13 @@ impl<'a> Flusher<'a> {
             }
             #[cfg(test)]
             assert!(!commits.flusher_panics.load(Ordering::SeqCst), "the test wants it");
-            queue.is_sweeping = !queue.is_closing && (!sweeper.is_idle() || commits.has_sweeps(&queue));
+            queue.is_sweeping =
+                !queue.is_closing && (self.cleanup.is_some() || !sweeper.is_idle() || commits.has_sweeps(&queue));
             if !queue.is_sweeping {
-                (queue.swept_rows, self.pacer) = (0, None);
+                self.pacer = None;
             }
             let is_wanted = queue.is_drained || mem::take(&mut queue.flush_wanted);
-            if is_wanted || commits.is_flush_due(&queue, &commits.tree.memory_use(&queue.active)) {
+            if is_wanted || commits.is_flush_due(&commits.tree.memory_use(&queue.active)) {
                 commits.note_frozen();
                 return Some(self.freeze(&mut queue));
             }
@@ -142,14 +158,15 @@ impl<'a> Flusher<'a> {
                 }
                 continue;
             }
-            let swept_before = queue.swept_rows;
+            let has_sweeps = !sweeper.is_idle() || !queue.sweeps.is_empty();
             drop(queue);
-            is_put_off = self.sweep(&mut sweeper) == Some(StepOutcome::PutOff);
+            let (outcome, removed) = self.step(&mut sweeper, has_sweeps);
+            is_put_off = outcome == StepOutcome::PutOff;
             // This thread yields, so that waiting writers get the lock first.
             thread::yield_now();
             queue = commits.queue();
             if let Some(pacer) = &mut self.pacer {
-                pacer.end_piece(queue.swept_rows - swept_before, 0, commits.tree.counts().put);
+                pacer.end_piece(removed, 0, commits.tree.counts().put);
             }
         }
     }
@@ -166,22 +183,41 @@ impl<'a> Flusher<'a> {
     }
 
     fn freeze(&self, queue: &mut Queue) -> Frozen {
+        // With relaxed durability, the reserved times must stay reserved until the last write is on disk.
+        if let Some(last) = queue.last_dot.filter(|_| queue.is_drained || !self.commits.answers_before_sync()) {
+            self.commits.write_unlogged(queue, metadata::with_clock_bound(last.time.max(Time(1))));
+        }
         queue.frozen_at = self.commits.tree.last_sequence();
         queue.freezes = [Some((queue.position, SystemTime::now())), queue.freezes[0]];
-        queue.swept_rows = 0;
+        queue.transient = TransientRows::default();
         queue.frozen_waiter = queue.flush_waiter.take();
         let memtable = self.commits.tree.freeze(&mut queue.active);
         Frozen { memtable, position: queue.position, is_last: queue.is_drained }
     }
 
-    /// Does one step of a sweep, if there is one.
-    fn sweep(&self, sweeper: &mut Sweeper) -> Option<StepOutcome> {
-        let (step, seen) = self.prepare_step(sweeper)?;
-        Some(self.apply_step(sweeper, step, seen))
+    /// Does one step of a cleanup or a sweep. Also returns the number of removals that the step counts as.
+    fn step(&mut self, sweeper: &mut Sweeper, has_sweeps: bool) -> (StepOutcome, usize) {
+        let commits = self.commits;
+        if self.cleanup.is_none() && (!has_sweeps || self.sweep_steps_owed == 0) {
+            (self.cleanup, self.sweep_steps_owed) = (Cleanup::begin(commits), 0);
+        }
+        let Some(cleanup) = &mut self.cleanup else {
+            self.sweep_steps_owed = self.sweep_steps_owed.saturating_sub(1);
+            return self
+                .prepare_step(sweeper)
+                .map_or((StepOutcome::Finished, 0), |step| self.apply_step(sweeper, step));
+        };
+        let outcome = cleanup.step(commits, &commits.tree.view());
+        self.sweep_steps_owed += 1;
+        if outcome == StepOutcome::Finished {
+            self.cleanup = None;
+        }
+        // Sweeps must keep up with writers, so a cleanup that delays them is paced like them.
+        (outcome, usize::from(has_sweeps))
     }
 
-    /// Prepares a step from the current rows. Returns it with the sequence number of these rows.
-    fn prepare_step(&self, sweeper: &mut Sweeper) -> Option<(Step, SequenceNumber)> {
+    /// Prepares a step from the current rows.
+    fn prepare_step(&self, sweeper: &mut Sweeper) -> Option<PreparedStep> {
         let queued = if sweeper.wants_another() { self.commits.queue().sweeps.pop_front() } else { None };
         let view = self.commits.tree.view();
         // A row that cannot be read stops only its own sweep, and no write.
@@ -189,26 +225,33 @@ impl<'a> Flusher<'a> {
             tracing::error!(%error, "cannot remove obsolete rows; this will be retried at the next startup");
             None
         });
-        Some((step?, view.sequence()))
+        step.map(|step| PreparedStep { tombstones: step.tombstones(&view), step, seen: view.sequence() })
     }
 
-    fn apply_step(&self, sweeper: &mut Sweeper, step: Step, seen: SequenceNumber) -> StepOutcome {
+    fn apply_step(&self, sweeper: &mut Sweeper, prepared: PreparedStep) -> (StepOutcome, usize) {
+        let PreparedStep { step, tombstones, seen } = prepared;
         let mut queue = self.commits.queue();
         if seen < queue.frozen_at {
             sweeper.begin_again(step);
-            return StepOutcome::PutOff;
+            return (StepOutcome::PutOff, 0);
         }
         let is_written = |row: &Bytes| queue.active.is_written_since(row, seen);
         let (changed, outcome) = step.apply(sweeper, self.commits.has_overtaken_writers(), is_written);
-        queue.swept_rows += changed.len();
-        // The log has no entry for this. After a crash, some dead rows are there again, and the sweep is repeated. The
-        // changed rows go to the tables together with the last write.
-        let sequence = self.commits.tree.write(&queue.active, changed, queue.position);
+        let removed = changed.len();
+        let sequence = self.commits.write_unlogged(&queue, changed);
+        self.commits.note_tombstones(&mut queue, tombstones, seen, sequence);
         if outcome == StepOutcome::Finished {
             queue.swept_at = sequence;
         }
-        self.commits.update_budget(&queue, &self.commits.tree.memory_use(&queue.active));
-        outcome
+        (outcome, removed)
+    }
+
+    #[cfg(test)]
+    pub(super) fn finish_background_work(&mut self) {
+        let mut sweeper = self.commits.sweeper();
+        while self.cleanup.is_some() || !sweeper.is_idle() || self.commits.has_sweeps(&self.commits.queue()) {
+            self.step(&mut sweeper, false);
+        }
     }
 
     /// Flushes the active memtable at once.
@@ -222,8 +265,8 @@ impl<'a> Flusher<'a> {
     #[cfg(test)]
     pub(super) fn sweep_around(&self, meanwhile: impl FnOnce()) -> Option<StepOutcome> {
         let mut sweeper = self.commits.sweeper();
-        let (step, seen) = self.prepare_step(&mut sweeper)?;
+        let step = self.prepare_step(&mut sweeper)?;
         meanwhile();
-        Some(self.apply_step(&mut sweeper, step, seen))
+        Some(self.apply_step(&mut sweeper, step).0)
     }
 }

@@ -105,6 +105,14 @@ impl LogEntry {
         if let Self::Delta(name, _) | Self::Keyed(_, name, _) = self { Some(name) } else { None }
     }
 
+    /// The time of the write if `actor` has made it, or else zero.
+    pub(super) fn time_of(&self, actor: ActorId) -> Time {
+        match self {
+            Self::Delta(_, delta) | Self::Keyed(_, _, delta) if delta.dot.actor == actor => delta.dot.time,
+            _ => Time(0),
+        }
+    }
+
     /// The approximate size of the large parts of the entry, in bytes.
     pub(super) fn payload_bytes(&self) -> usize {
         let payload_bytes = |cell: &Cell| match &cell.payload {

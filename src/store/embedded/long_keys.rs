@@ -2,54 +2,83 @@
 //!
 //! The upper part of each table's index stays in memory. For ordinary keys it is a tiny part of the data. But it has
 //! every sixteenth key of 1 KiB, and every key of 4 KiB, so a client could fill the memory with long names or members.
+//! Keys count from the moment they are written, because a flush cannot refuse them.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::tree::Tree;
+use super::tree::blocks::{SHORT_KEY_BYTES_MAX, pinned_bytes};
 use super::tree::changes::Changes;
 use super::tree::view::View;
 use crate::support::receipt::{Cause, StoreError};
 
-/// A longer key is long.
-const KEY_BYTES_MAX: usize = 1024;
+/// The write that crosses the limit, and new versions of existing rows, may take the indexes to this multiple of it.
+const OVERSHOOT_TIMES_MAX: u64 = 3;
 
-/// Refuses new rows with long keys while the indexes take too much memory.
+/// Refuses rows with long keys while the indexes take too much memory.
 pub(super) struct LongKeys {
     pub(super) index_bytes_max: u64,
-    are_refused: AtomicBool,
+    /// The memory of the tables' indexes.
+    stored_bytes: AtomicU64,
     has_refused: AtomicBool,
 }
 
 impl LongKeys {
     pub(super) fn unlimited() -> Self {
-        Self { index_bytes_max: u64::MAX, are_refused: AtomicBool::new(false), has_refused: AtomicBool::new(false) }
+        Self { index_bytes_max: u64::MAX, stored_bytes: AtomicU64::new(0), has_refused: AtomicBool::new(false) }
     }
 
     /// Notes that the tables have changed.
     pub(super) fn update(&self, tree: &Tree) {
-        self.are_refused.store(tree.stored().pinned_index_bytes() > self.index_bytes_max, Ordering::Relaxed);
+        self.stored_bytes.store(tree.stored().pinned_index_bytes(), Ordering::Relaxed);
     }
 
-    /// Whether a write was refused since the last call, and would still be.
-    pub(super) fn take_refusal(&self) -> bool {
-        self.has_refused.swap(false, Ordering::Relaxed) && self.are_refused.load(Ordering::Relaxed)
+    pub(super) fn used_bytes(&self, tree: &Tree) -> u64 {
+        tree.unflushed_pinned_bytes() as u64 + self.stored_bytes.load(Ordering::Relaxed)
     }
 
-    /// Checks a write. Rows that exist can always be changed and deleted.
+    /// Whether a write was refused since the last call, and the indexes still exceed their limit.
+    pub(super) fn take_refusal(&self, tree: &Tree) -> bool {
+        self.has_refused.swap(false, Ordering::Relaxed) && self.used_bytes(tree) > self.index_bytes_max
+    }
+
+    /// Whether background work may add keys of these sizes. It leaves half of the limit to clients.
+    pub(super) fn has_room(&self, tree: &Tree, mut key_sizes: impl Iterator<Item = usize>) -> bool {
+        key_sizes.all(|bytes| bytes <= SHORT_KEY_BYTES_MAX) || self.used_bytes(tree) <= self.index_bytes_max / 2
+    }
+
+    /// Checks a write. Rows can always be deleted.
     ///
     /// # Errors
     /// When it is refused, or when a row cannot be read.
+    #[inline]
     pub(super) fn check(&self, tree: &Tree, changes: &Changes) -> Result<(), StoreError> {
-        if !self.are_refused.load(Ordering::Relaxed) {
-            return Ok(());
+        let mut added_bytes: usize = changes.bulks.iter().map(|bulk| bulk.counts.pinned_bytes).sum();
+        for (key, value) in &changes.rows {
+            added_bytes += value.as_ref().map_or(0, |_| pinned_bytes(key.len()));
         }
-        let single = changes.rows.clone().into_iter().chain(changes.last.clone());
-        for (key, value) in single.chain(changes.bulks.iter().flat_map(|bulk| bulk.iter())) {
-            if value.is_some() && key.len() > KEY_BYTES_MAX && tree.view().get(&key)?.is_none() {
-                self.has_refused.store(true, Ordering::Relaxed);
-                return Err(Cause::LongNames { bytes_max: KEY_BYTES_MAX }.error());
-            }
+        // A delete rewrites the header, so a header alone never counts as too much.
+        let has_long_header = changes.last.as_ref().is_some_and(|(key, _)| key.len() > SHORT_KEY_BYTES_MAX);
+        if added_bytes == 0 && !has_long_header { Ok(()) } else { self.check_long(tree, changes, added_bytes as u64) }
+    }
+
+    fn check_long(&self, tree: &Tree, changes: &Changes, added_bytes: u64) -> Result<(), StoreError> {
+        let used_bytes = self.used_bytes(tree);
+        let overshoots = used_bytes + added_bytes > self.index_bytes_max.saturating_mul(OVERSHOOT_TIMES_MAX);
+        if (added_bytes > 0 && overshoots) || (used_bytes > self.index_bytes_max && adds_long_key(tree, changes)?) {
+            self.has_refused.store(true, Ordering::Relaxed);
+            return Err(Cause::LongNames { bytes_max: SHORT_KEY_BYTES_MAX }.error());
         }
         Ok(())
     }
+}
+
+fn adds_long_key(tree: &Tree, changes: &Changes) -> Result<bool, StoreError> {
+    let single = changes.rows.clone().into_iter().chain(changes.last.clone());
+    for (key, value) in single.chain(changes.bulks.iter().flat_map(|bulk| bulk.iter())) {
+        if value.is_some() && key.len() > SHORT_KEY_BYTES_MAX && tree.view().get(&key)?.is_none() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

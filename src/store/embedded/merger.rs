@@ -34,8 +34,8 @@ pub(super) struct Merger<'a> {
     retry: Option<Retry>,
     /// The same for a merge that drops deleted data.
     reclaim_retry: Option<Retry>,
-    /// After a compaction for long keys: the number of rows deleted before it, and the earliest time for the next.
-    long_keys_compacted: Option<(u64, Instant)>,
+    /// After a compaction for long keys: its [mark](Self::long_keys_mark), and the earliest time for the next.
+    long_keys_compacted: Option<((u64, u64), Instant)>,
     /// Whether writes are refused, because a merge lacks room.
     lacks_room: bool,
     /// Whether readers still hold tables that were replaced.
@@ -159,15 +159,22 @@ impl<'a> Merger<'a> {
 
     /// Whether a write was refused for its long key, and a compaction might drop deleted ones.
     fn are_long_keys_in_the_way(&self) -> bool {
-        let may_gain = |(deleted, due)| Instant::now() >= due && deleted != self.commits.tree.counts().deleted;
-        self.long_keys_compacted.is_none_or(may_gain) && self.commits.long_keys.take_refusal()
+        let may_gain = |(mark, due)| Instant::now() >= due && mark != self.long_keys_mark();
+        self.long_keys_compacted.is_none_or(may_gain) && self.commits.long_keys.take_refusal(&self.commits.tree)
+    }
+
+    /// Changes when a compaction might free index memory: after deletes, and after many long keys were written again.
+    fn long_keys_mark(&self) -> (u64, u64) {
+        let Commits { tree, long_keys, .. } = self.commits;
+        (tree.counts().deleted, long_keys.used_bytes(tree) / (long_keys.index_bytes_max / 4).max(1))
     }
 
     fn compact_for_long_keys(&mut self) -> Result<bool, StoreError> {
-        let (began, deleted) = (Instant::now(), self.commits.tree.counts().deleted);
+        let (began, (deleted, _)) = (Instant::now(), self.long_keys_mark());
         let is_merged = self.compact(Priority::Ordered)?;
         if is_merged {
-            self.long_keys_compacted = Some((deleted, Instant::now() + LONG_KEYS_PAUSE_TIMES * began.elapsed()));
+            self.long_keys_compacted =
+                Some(((deleted, self.long_keys_mark().1), Instant::now() + LONG_KEYS_PAUSE_TIMES * began.elapsed()));
         }
         Ok(is_merged)
     }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::row_key::{self, RowKey};
 use super::tree::Tree;
+use super::tree::changes::ChangedRows;
 use super::tree::view::{Range, View};
 use super::{maps, row_value};
 use crate::domain::dot::{ActorId, Time};
@@ -73,6 +74,12 @@ pub(super) fn log_name(tables: &dyn View) -> Result<Option<u64>, StoreError> {
 /// When the row cannot be read.
 pub(super) fn clock_bound(tables: &dyn View) -> Result<Time, StoreError> {
     Ok(row_value::time_at(tables, &row_key::own_clock())?.unwrap_or_default())
+}
+
+/// The change that sets the bound of the clock.
+pub(super) fn with_clock_bound(bound: Time) -> ChangedRows {
+    let (key, value) = row(row_key::own_clock(), bound.0);
+    ChangedRows::from([(key, Some(value))])
 }
 
 /// Stores the name of the log, or [`NO_LOG`], and the rows of new metadata. When this returns, they are durable, and so are all

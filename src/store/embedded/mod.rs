@@ -28,6 +28,7 @@ mod tree;
 mod backlog;
 mod change_log;
 mod change_rows;
+mod cleanup;
 mod commit;
 mod committer;
 mod disk_space;

@@ -29,7 +29,7 @@ use super::tree::changes::ChangedRows;
 use super::tree::tables::Tables;
 use super::{identity, migrate, threads, unsecured};
 use crate::domain::atomix::Partitions;
-use crate::domain::dot::Time;
+use crate::domain::dot::{Dot, Time};
 use crate::store::Fence;
 use crate::support::receipt::watermark::LogPosition;
 use crate::support::receipt::{FailureKind, StoreError};
@@ -40,6 +40,8 @@ use crate::support::telemetry::task::ThreadPool;
 const LOG_KEPT_FILES: u64 = 32;
 /// [Long keys](super::long_keys) are refused once the indexes take this part of the store's memory.
 const INDEXES_PART: u64 = 8;
+/// The rows of one write may take half of the store's memory, and at least this much: 1.5 times the default frame limit.
+const WRITE_BYTES_MIN: usize = 192 * 1024 * 1024;
 
 impl EmbeddedStore {
     /// Opens a data directory, or makes a new one. This replays the commit log, and then makes a new log. If the
@@ -82,7 +84,7 @@ impl EmbeddedStore {
         backlog.iter().for_each(|backlog| backlog.recover());
         let replayed =
             replay(&tree, recovered, held, options.rows, options.unflushed_size_bytes_max, backlog.as_deref());
-        let Replayed { last: position, left_out, disk_full, unflushed } = replayed.map_err(unreadable)?;
+        let Replayed { last: position, left_out, disk_full, unflushed, .. } = replayed.map_err(unreadable)?;
         backlog.iter().for_each(|backlog| backlog.resume(position));
         let issued_before = metadata::clock_bound(&tree.view()).map_err(damaged)?;
         let granted_until = first_bound(options.durability, issued_before);
@@ -112,6 +114,7 @@ impl EmbeddedStore {
         }
         let mut commits = new_commits(tree, &options, position).map_err(damaged)?;
         commits.backlog = backlog;
+        commits.queue().last_dot = server.map(|_| Dot { actor, time: issued_before });
         let commits = Arc::new(commits);
         if let Err(error) = &log {
             commits.flushed.reach(metadata::position_held(&commits.tree.view_of_tables()).map_err(damaged)?);
@@ -201,6 +204,7 @@ fn new_commits(tree: Tree, options: &EmbeddedOptions, position: LogPosition) -> 
     let log_kept_bytes = LOG_KEPT_FILES * options.log_file_size_bytes;
     let mut commits = Commits::new(tree, options.rows, options.unflushed_size_bytes_max, log_kept_bytes, position)?;
     commits.long_keys.index_bytes_max = shares_of(options).all_bytes() / INDEXES_PART;
+    commits.write_bytes_max = WRITE_BYTES_MIN.max((shares_of(options).all_bytes() / 2) as usize);
     Ok(match options.durability {
         Durability::Relaxed(_) => commits.answering_before_sync(),
         Durability::Fsync | Durability::NoneForBenches => commits,

@@ -25,6 +25,7 @@ use super::tree::merges::NEW_RUNS_MERGED;
 use super::tree::view::{Range, View};
 use super::{maps, metadata, prepare, row_key, row_value};
 use crate::domain::atomix::{MapKey, Numbers};
+use crate::domain::dot::Time;
 use crate::store::maps::MapDelta;
 use crate::support::receipt::StoreError;
 use crate::support::receipt::watermark::LogPosition;
@@ -39,6 +40,8 @@ pub(super) struct Replayed {
     pub(super) disk_full: Option<StoreError>,
     /// The memtable of that flush.
     pub(super) unflushed: Option<Frozen>,
+    /// The latest time at which the actor of the directory has written.
+    last_time: Time,
 }
 
 /// Applies the entries after `held`, the position up to which the tables are complete. If there are any, the tables
@@ -54,12 +57,14 @@ pub(super) fn replay(
     unflushed_size_bytes_max: usize,
     backlog: Option<&Backlog>,
 ) -> Result<Replayed, LogError> {
-    let mut replayed = Replayed { last: held, left_out: 0, disk_full: None, unflushed: None };
+    let mut replayed = Replayed { last: held, left_out: 0, disk_full: None, unflushed: None, last_time: Time(0) };
+    let actor = metadata::actor(&tree.view()).unwrap_or_default();
     let (mut active, mut chunks) = (tree.active(), OpenChunks::default());
     let is_any_made = retry_deferred(tree, held, limits, &mut replayed.left_out)?;
     while let Some((position, entry)) = recovered.next()? {
         backlog.inspect(|backlog| backlog.replay(position, &entry));
         let (feeds, entry) = (log_entry::in_feeds(&entry), LogEntry::decode(entry)?);
+        replayed.last_time = replayed.last_time.max(actor.map_or(Time(0), |actor| entry.time_of(actor)));
         let in_feed = entry.object().filter(|_| feeds.any()).cloned();
         let (mut changes, deferred) = change(tree, entry, position, limits, &mut replayed.left_out)?;
         if let Some(name) = in_feed {
@@ -99,6 +104,10 @@ impl Replayed {
         backlog: Option<&Backlog>,
         is_last: bool,
     ) -> Result<(), StoreError> {
+        // The log of a server has writes beyond the stored bound of its clock.
+        if (Time(1)..self.last_time).contains(&metadata::clock_bound(&tree.view()).unwrap_or_default()) {
+            tree.write(active, metadata::with_clock_bound(self.last_time), self.last);
+        }
         if self.disk_full.is_none() {
             let memtable = Arc::downgrade(active);
             match backlog.map_or(Ok(()), Backlog::prepare_flush).and_then(|()| flush(tree, active, self.last, is_last))

@@ -56,7 +56,7 @@ const NAMES: u8 = b'n';
 pub(super) const SIBLINGS: u8 = b's';
 pub(super) const CELLS: u8 = b'c';
 const INDEXES: u8 = b'i';
-const QUEUE: u8 = b'q';
+pub(super) const QUEUE: u8 = b'q';
 const USED_KEYS: u8 = b'u';
 const CHANGES: u8 = b'f';
 const TRIMMED_CHANGES: u8 = b'g';
@@ -78,11 +78,17 @@ const CELL_KEY_BYTES: usize = 128;
 /// path. So a scan finds the floor first.
 const FLOOR: u8 = 0x08;
 
-/// The id in the keys of an object's siblings, or of its data type. It is the dot of the first write of these rows.
+/// The id in the keys of an object's siblings, or of its data type. It is the dot of the first write of these rows,
+/// unless a cleanup has replaced the actor with a random number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RowId(pub(super) [u8; 16]);
 
 impl RowId {
+    pub(super) fn with_actor(mut self, actor: u64) -> Self {
+        self.0[8..].copy_from_slice(&actor.to_be_bytes());
+        self
+    }
+
     pub(super) fn of(dot: Dot) -> Self {
         Self((u128::from(dot.time.0) << u64::BITS | u128::from(dot.actor.0)).to_be_bytes())
     }
@@ -559,6 +565,16 @@ pub(super) fn parse_map_numbers(row: &[u8]) -> Result<Partition, StoreError> {
 
 fn map_table(table: u8, partition: Partition) -> Vec<u8> {
     [&[MAPS, table][..], &partition.number().to_be_bytes()].concat()
+}
+
+/// The same whole key with another id.
+pub(super) fn with_id(key: &[u8], id: RowId) -> RowKey {
+    RowKey::of([table(key), &id.0, key.get(PREFIX_BYTES..).unwrap_or_default()].concat())
+}
+
+/// Whether a row is a cell or a floor.
+pub(super) fn is_cell(row: &[u8]) -> bool {
+    row.first() == Some(&CELLS)
 }
 
 /// The beginning of the keys with an id.

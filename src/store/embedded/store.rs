@@ -46,8 +46,8 @@ use crate::support::telemetry::tally::{self, Task};
 use crate::support::telemetry::task::{ThreadPool, spawn_blocking};
 use crate::support::telemetry::work::{self, Work};
 
-/// A grant goes this far beyond the needed time, in microseconds. After a crash, the clock begins after the last grant.
-/// So it may be ahead of the wall clock by this much.
+/// A grant goes this far beyond the needed time, in microseconds. With relaxed durability, the clock continues after
+/// the last grant when the server has crashed. So it may be ahead of the wall clock by this much.
 pub(super) const GRANTED_US: u64 = 10_000_000;
 /// So many writes at a time may load old plain values of more than so many bytes. They do not ask the budget for
 /// answers, since that would make them wait for readers.
@@ -476,7 +476,11 @@ impl Store for EmbeddedStore {
             let bound = Time(needed.0.saturating_add(GRANTED_US));
             // The log gets this entry before any write with the new times, so nobody has to wait for it. But a power
             // failure may take both. So it is synced at once, while half of the last grant is left.
-            self.commits.write(LogEntry::ClockBound(bound))?;
+            //
+            // If a server syncs every write, all times that clients have seen are in its log. It need not reserve later times,
+            // which would put its clock ahead after a restart and so delay expiry.
+            let is_exact = !self.commits.answers_before_sync() && self.commits.queue().last_dot.is_some();
+            self.commits.write(LogEntry::ClockBound(if is_exact { needed.max(self.issued_before) } else { bound }))?;
             self.commits.hasten_sync();
             *until = bound;
         }

@@ -1,6 +1,7 @@
 //! Tests of writes and sweeps, step by step and without threads. They make writes between two steps of a sweep, and
 //! damage rows.
 
+mod aging;
 mod background;
 mod damage;
 mod deletes;

@@ -10,7 +10,7 @@ use ombak::store::embedded::{Durability, EmbeddedOptions, RowLimits};
 
 use crate::workbench::*;
 
-/// How often a member is removed and added again. `benches/data_types.rs` does it up to a million times.
+/// How often a member is removed and added again.
 const PAIRS: u64 = 20_000;
 const MEMBERS: u64 = 1_000;
 

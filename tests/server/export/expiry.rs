@@ -6,6 +6,7 @@ use serde_json::{Value as Json, json};
 
 use super::any_store::{exported, imported};
 use crate::dumps::{backup, embedded, restore, succeeded};
+use crate::requests::{counter, update};
 use crate::support::{Server, http_get, ombak, text};
 
 const DAY_MS: u64 = 86_400_000;
@@ -90,4 +91,19 @@ fn the_property_is_known_to_declarations_commands_and_http() {
     let refused = server.ombak(&["props", "set", "b", &props("-1")]);
     assert!(text(&refused.stderr).contains("must be a whole number of milliseconds"), "{refused:?}");
     server.printed(&["props", "set", "b", &props("5")]);
+}
+
+/// The time of an update decides when a data type expires.
+#[test]
+fn restarts_do_not_date_updates_in_the_future() {
+    let dir = tempfile::tempdir().unwrap();
+    for (durability, signal) in [("fsync", "TERM"), ("fsync", "KILL"), ("relaxed:1000", "TERM"), ("fsync", "TERM")] {
+        let env = [("OMBAK_DURABILITY", durability), ("OMBAK_EXPIRE_AFTER_MS_DEFAULT", "1d"), ("OMBAK_LOG", "error")];
+        let mut server = Server::start_on(dir.path(), &env);
+        server.connect().ask(&update("counters", "k", counter(1)));
+        let written = exported(&server, &[])[0]["last_modified_us"].as_u64().unwrap();
+        assert!(u128::from(written) <= UNIX_EPOCH.elapsed().unwrap().as_micros());
+        server.signal(signal);
+        server.wait();
+    }
 }

@@ -10,6 +10,7 @@ mod leave;
 mod limits;
 mod listings;
 mod map_layouts;
+mod near_limits;
 mod objects;
 mod pressure;
 mod published_layout;

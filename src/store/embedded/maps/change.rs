@@ -46,7 +46,7 @@ pub(crate) fn apply_but(
         match before {
             Some(before) => {
                 let size_bytes = |entry: &MapEntry| entry.value.as_ref().map_or(0, |value| value.len());
-                batch.garbage().note_replaced(size_bytes(&before.entry), size_bytes(entry));
+                batch.view().garbage().note_replaced(size_bytes(&before.entry), size_bytes(entry));
                 delete_pointers(&before, batch, partition);
             }
             None => keys += 1,

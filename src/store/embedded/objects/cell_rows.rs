@@ -1,6 +1,5 @@
 //! Reads the rows of a data type in the order of their whole keys, from the header or from the tree.
 
-use std::collections::VecDeque;
 use std::ops::{Bound, ControlFlow};
 
 use bytes::Bytes;
@@ -10,6 +9,7 @@ use super::packed::PackedCells;
 use crate::domain::cell::{CellKey, Path};
 use crate::store::embedded::row_key::{self, DAMAGED_CELL, KEY_BYTES_MAX, PREFIX_BYTES, RowId};
 use crate::store::embedded::row_value;
+use crate::store::embedded::tree::bulk::{Bulk, BulkBuilder};
 use crate::store::embedded::tree::layers::{Gate, RestingRows, TreeView};
 use crate::store::embedded::tree::view::{Borrowed, Flow, Range};
 use crate::support::receipt::StoreError;
@@ -23,7 +23,8 @@ pub(super) struct CellRows {
     /// The next row of the source, if it was read already.
     ahead: Option<(Bytes, Bytes)>,
     /// The rows before it, with their whole keys and without the versions of their values.
-    opened: VecDeque<(Bytes, Bytes)>,
+    /// The number is the index of the next one.
+    opened: Option<Box<(Bulk, usize)>>,
     pub(super) gate: Gate,
 }
 
@@ -70,7 +71,7 @@ impl CellRows {
                 Source::Stored(view.iter_resting(range), data_type)
             }
         };
-        Self { source, ahead: None, opened: VecDeque::new(), gate: Gate::OPEN }
+        Self { source, ahead: None, opened: None, gate: Gate::OPEN }
     }
 
     /// Skips rows before the floors and cells of `field`. Rows that are already in memory may remain.
@@ -82,13 +83,23 @@ impl CellRows {
 
     /// The size of the rows that were read ahead, in bytes.
     pub(super) fn opened_bytes(&self) -> usize {
-        self.opened.iter().map(|(key, value)| key.len() + value.len()).sum()
+        self.opened.as_ref().map_or(0, |opened| opened.0.size_bytes())
+    }
+
+    fn next_opened(&mut self) -> Option<(Bytes, Bytes)> {
+        let (rows, at) = self.opened.as_deref_mut()?;
+        let row = rows.key(*at).zip(rows.value(*at));
+        *at += 1;
+        if *at == rows.len() {
+            self.opened = None;
+        }
+        row
     }
 
     /// Lends the next rows to a visitor, until it breaks. It gets whole keys, and values without their versions.
     pub(super) fn visit(&mut self, mut visit: impl FnMut(Borrowed<'_>, Borrowed<'_>) -> Flow) -> Flow {
         loop {
-            if let Some((key, value)) = self.opened.pop_front() {
+            if let Some((key, value)) = self.next_opened() {
                 if visit((&key).into(), (&value).into())?.is_break() {
                     return Ok(ControlFlow::Break(()));
                 }
@@ -116,12 +127,14 @@ impl CellRows {
     /// Opens a row. Cut keys are in the order of their hashes. So this also reads all rows whose keys have the same
     /// beginning, and sorts them by their whole keys.
     fn open(&mut self, (key, value): (Bytes, Bytes)) -> Result<(), StoreError> {
-        let opened = |key: Borrowed<'_>, value: Borrowed<'_>| {
+        let mut group = BulkBuilder::default();
+        let mut add = |key: Borrowed<'_>, value: Borrowed<'_>| {
             let (whole, content) = row_value::split(value.bytes())?;
             let key = whole.map_or(Ok(key), |whole| suffix(value.part(whole)))?;
-            Ok::<_, StoreError>((key.to_bytes(), value.part(content).to_bytes()))
+            group.push(&key, Some(content));
+            Ok::<_, StoreError>(())
         };
-        let mut group = vec![opened((&key).into(), (&value).into())?];
+        add((&key).into(), (&value).into())?;
         if key.len() > SUFFIX_BYTES_MAX {
             let mut gate = Gate::OPEN;
             let _ended = self.source.visit(&mut gate, |next, value| {
@@ -129,12 +142,11 @@ impl CellRows {
                     self.ahead = Some((next.to_bytes(), value.to_bytes()));
                     return Ok(ControlFlow::Break(()));
                 }
-                group.push(opened(next, value)?);
+                add(next, value)?;
                 Ok(ControlFlow::Continue(()))
             })?;
         }
-        group.sort_by(|(a, _), (b, _)| a.cmp(b));
-        self.opened = group.into();
+        self.opened = Some(Box::new((group.finish(), 0)));
         Ok(())
     }
 }

@@ -126,6 +126,9 @@ impl<'a> ObjectChange<'a> {
             }
         };
         prepare_batch(&mut self);
+        if self.header.packed.is_none() {
+            self.batch.view().attribute_waste_to(&self.name.row);
+        }
         for floor in &delta.floors {
             self.raise(floor)?;
         }
@@ -136,16 +139,16 @@ impl<'a> ObjectChange<'a> {
         let mut keys = CellKeys::default();
         for cells in delta.puts.chunks(CELLS_PER_SIZE_CHECK) {
             for cell in cells {
+                prepare_batch(&mut self);
                 self.put(cell, &mut keys)?;
             }
             self.spread_when_large()?;
-            prepare_batch(&mut self);
         }
         self.write_index()?;
         self.spread_when_large()?;
         let header = (!self.header.is_empty()).then(|| self.header.encode(&self.name));
         if let (Some(before), Some(after)) = (&self.stored, &header) {
-            self.batch.garbage().note_replaced(before.len(), after.len());
+            self.batch.view().garbage().note_replaced(before.len(), after.len());
         }
         if self.stored != header {
             self.batch.finish(self.name.row, header);
@@ -192,7 +195,7 @@ impl<'a> ObjectChange<'a> {
         let value = row_value::encode_cell(Some(&row), cell);
         match self.put_packed(&row.row, value.len())? {
             Some(room) => room.copy_from_slice(&value),
-            None => self.batch.write_unread(row.row, Some(value)),
+            None => self.batch.write_unread(row.row, Some(value))?,
         }
         Ok(())
     }
@@ -201,7 +204,7 @@ impl<'a> ObjectChange<'a> {
     fn delete_cell(&mut self, key: Bytes) -> Result<(), StoreError> {
         match &mut self.header.packed {
             Some(packed) => packed.delete(&key)?,
-            None => self.batch.write_unread(key, None),
+            None => self.batch.write_unread(key, None)?,
         }
         Ok(())
     }

@@ -11,6 +11,7 @@ use bytes::{Buf, BufMut, Bytes};
 use super::packed::PackedRows;
 use crate::domain::content::Content;
 use crate::domain::dot::{ActorId, Dot, Time};
+use crate::store::embedded::options::RowLimits;
 use crate::store::embedded::row_key::{self, RowId, RowKey};
 use crate::store::embedded::row_value;
 use crate::store::embedded::tree::view::{Borrowed, Range, View, Visitor};
@@ -97,6 +98,26 @@ impl Header {
     /// The id in the keys of its rows in a table.
     pub(crate) fn id_in(&self, table: u8) -> Option<RowId> {
         if table == row_key::SIBLINGS { Some(self.id) } else { self.data_type }
+    }
+
+    /// The id of the data type, if its cells have rows of their own.
+    pub(crate) fn spread_data_type(&self) -> Option<RowId> {
+        self.data_type.filter(|_| self.packed.is_none())
+    }
+
+    /// Packs a spread object that consists of `cells`, if they take at most half of the limits. The margin keeps the
+    /// next write from spreading the object again.
+    pub(crate) fn try_pack(&mut self, cells: &[(Bytes, Bytes)], limits: RowLimits) -> Result<bool, StoreError> {
+        let size_bytes: usize = cells.iter().map(|(key, value)| key.len() - row_key::PREFIX_BYTES + value.len()).sum();
+        let is_small = cells.len() <= limits.packed_cells_max / 2 && size_bytes <= limits.packed_size_bytes_max / 2;
+        if !is_small || self.floors > 0 || !self.siblings.is_empty() {
+            return Ok(false);
+        }
+        let packed = self.packed.insert(PackedRows::default());
+        for (key, value) in cells {
+            packed.put(key, value.len())?.copy_from_slice(value);
+        }
+        Ok(true)
     }
 
     /// Whether the object has no content left.

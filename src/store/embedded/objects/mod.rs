@@ -3,6 +3,7 @@
 pub(crate) mod ages;
 mod cell_rows;
 pub(crate) mod change;
+pub(crate) mod copy;
 mod floors;
 pub(crate) mod header;
 pub(crate) mod index;

@@ -70,7 +70,7 @@ pub(crate) fn read(
     selections: &[Selection],
     room: usize,
 ) -> Result<(Box<StoredObject>, Fitting<LiveCells>), StoreError> {
-    let object = StoredObject::find(view, name)?;
+    let object = find_for_scan(view, name)?;
     let cells = match &object.header {
         Some(header) if header.values_bytes() > room && selections.contains(&Selection::Siblings) => {
             Err(header.values_bytes())
@@ -93,7 +93,7 @@ pub(crate) fn open(
     room: usize,
 ) -> Result<Fitting<OpenObject>, StoreError> {
     let header = header_or_empty(view, name)?;
-    let spread = header.data_type.filter(|_| header.packed.is_none());
+    let spread = header.spread_data_type();
     let reserved_bytes =
         |data_type| view.reserved_bytes(|| row_key::scan_prefix(&row_key::subtree(data_type, &path)).to_vec());
     match header.values_bytes() + spread.map_or(0, reserved_bytes) {
@@ -117,9 +117,19 @@ pub(crate) fn opened(
     Ok(OpenObject { values, pages: Box::new(pages) })
 }
 
+/// Finds an object, and attributes the dead cells that the view's scans meet to it.
+#[inline]
+fn find_for_scan(view: &TreeView, name: &ObjectName) -> Result<Box<StoredObject>, StoreError> {
+    let object = StoredObject::find(view, name)?;
+    if object.header.as_ref().is_some_and(|header| header.spread_data_type().is_some()) {
+        view.attribute_waste_to(&object.name.row);
+    }
+    Ok(object)
+}
+
 /// The header of an object. If the object does not exist, the header is empty.
 fn header_or_empty(view: &TreeView, name: &ObjectName) -> Result<Header, StoreError> {
-    Ok(StoredObject::find(view, name)?.header.unwrap_or_else(|| Header::new(RowId([0; 16]))))
+    Ok(find_for_scan(view, name)?.header.unwrap_or_else(|| Header::new(RowId([0; 16]))))
 }
 
 /// The state of an object in the store. Of a large plain value it has only what the header tells.

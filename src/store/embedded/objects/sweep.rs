@@ -19,6 +19,7 @@ use crate::store::embedded::row_key::{self, RowId, RowKey};
 use crate::store::embedded::row_value;
 use crate::store::embedded::tree::batch::Queued;
 use crate::store::embedded::tree::changes::ChangedRows;
+use crate::store::embedded::tree::layers::{Tombstones, TreeView};
 use crate::store::embedded::tree::view::{Range, View};
 use crate::support::receipt::StoreError;
 use crate::support::sorting::CollectTree;
@@ -57,7 +58,7 @@ pub(crate) struct Step {
 /// The end of a sweep. It may only be applied if none of these rows was written after the step was prepared. The header
 /// counts the floors, and a floor that has risen covers more rows than the sweep has deleted.
 struct Finish {
-    /// The header with fewer floors, unless the data type was removed.
+    /// The header with fewer floors, if the sweep deletes any.
     header: Option<(Bytes, Bytes)>,
     /// The floors to delete.
     floor_rows: Vec<Bytes>,
@@ -79,13 +80,13 @@ impl Sweeper {
         Self { limits, begun: VecDeque::new(), was_put_off: false }
     }
 
-    /// The sweeps of an earlier process, from the queue.
+    /// The stored sweeps whose keys begin with a prefix.
     ///
     /// # Errors
     /// When the queue cannot be read.
-    pub(crate) fn load(view: &dyn View) -> Result<VecDeque<Queued>, StoreError> {
+    pub(crate) fn load(view: &dyn View, prefix: &[u8]) -> Result<VecDeque<Queued>, StoreError> {
         let mut waiting = VecDeque::new();
-        let scanned = view.scan(Range::prefix(row_key::queues()), &mut |row, value| {
+        let scanned = view.scan(Range::prefix(prefix), &mut |row, value| {
             waiting.push_back((row, value));
             Ok(ControlFlow::Continue(()))
         });
@@ -106,7 +107,7 @@ impl Sweeper {
     ///
     /// # Errors
     /// When a row cannot be read. This ends the sweep until the next start.
-    pub(crate) fn prepare(&mut self, view: &dyn View, queued: Option<Queued>) -> Result<Option<Step>, StoreError> {
+    pub(crate) fn prepare(&mut self, view: &TreeView, queued: Option<Queued>) -> Result<Option<Step>, StoreError> {
         let sweep = match queued {
             // It was queued again during its sweep, and that sweep has deleted everything.
             Some((row, _)) if view.get(&row)?.is_none() => return Ok(None),
@@ -134,6 +135,16 @@ impl Sweeper {
 }
 
 impl Step {
+    /// The tombstones that the step writes. `view` is the one from which it was prepared.
+    pub(crate) fn tombstones(&self, view: &TreeView) -> Tombstones {
+        // Nobody scans the rows of a removed data type.
+        if self.sweep.ended == Some(Ended::All) {
+            return Tombstones::default();
+        }
+        view.attribute_waste_to(&self.sweep.name.row);
+        view.classify_deletes(&mut self.dead.iter(), 0)
+    }
+
     /// Returns the rows that the step changes, and its outcome. `is_written` tells whether a row was written after the
     /// step was prepared. `writers_wait` means that a sweep has forced a writer to prepare its write again. No sweep
     /// may end before this writer has written.
@@ -152,7 +163,7 @@ impl Step {
         };
         let header_row = header.as_ref().map(|(row, _)| row);
         let is_overtaken = header_row.into_iter().chain(&floor_rows).chain([&queue_row]).any(is_written);
-        // Without a header, the data type was removed. So no writer can have read these rows.
+        // Only a changed header makes a writer prepare its write again.
         if is_overtaken || (writers_wait && header.is_some()) {
             sweeper.go_on(sweep, true);
             return (changed, StepOutcome::PutOff);
@@ -185,7 +196,7 @@ impl Sweep {
     }
 
     /// Reads the next rows, and prepares their deletion.
-    fn step(mut self, view: &dyn View, rows_max: usize) -> Result<Step, StoreError> {
+    fn step(mut self, view: &TreeView, rows_max: usize) -> Result<Step, StoreError> {
         let header = Header::find(view, &self.name)?.filter(|header| header.data_type == Some(self.data_type));
         let mut floor_rows = Vec::new();
         let ended = match &header {
@@ -210,7 +221,7 @@ impl Sweep {
         if !is_last {
             return Ok(Step { sweep: self, dead, finish: None });
         }
-        let header = header.map(|mut header| {
+        let header = header.filter(|_| !floor_rows.is_empty()).map(|mut header| {
             header.floors = header.floors.saturating_sub(u32::try_from(floor_rows.len()).unwrap_or(u32::MAX));
             (self.name.row.clone(), header.encode(&self.name))
         });
@@ -219,27 +230,23 @@ impl Sweep {
     }
 
     /// Returns the dead rows among the next ones, and whether these were the last rows.
-    fn dead_rows(&mut self, view: &dyn View, ended: &Ended, rows_max: usize) -> Result<(Vec<Bytes>, bool), StoreError> {
-        let prefix = row_key::subtree(self.data_type, &self.path);
-        let mut range = Range::prefix(row_key::scan_prefix(&prefix));
-        if let Some(behind) = &self.behind {
-            range = range.after(behind);
+    fn dead_rows(&mut self, view: &TreeView, ended: &Ended, rows_max: usize) -> Result<(Vec<Bytes>, bool), StoreError> {
+        if matches!(ended, Ended::Covered(covered) if covered.is_empty()) {
+            return Ok((Vec::new(), true));
         }
-        let mut looked_at = 0;
+        let prefix = row_key::subtree(self.data_type, &self.path);
+        let page = view.page(Range::prefix(row_key::scan_prefix(&prefix)), self.behind.as_deref(), rows_max)?;
+        let is_last = page.resume_after.is_none();
+        self.behind = page.resume_after.or(page.rows.last().map(|(row, _)| row.clone())).or(self.behind.take());
         let mut dead = Vec::new();
-        let mut behind = None;
-        view.scan(range, &mut |row, value| {
-            looked_at += 1;
-            behind = Some(row.clone());
+        for (row, value) in page.rows {
             if match ended {
                 Ended::All => true,
                 Ended::Covered(covered) => floors::ends(&self.path, covered, &row, value)?,
             } {
                 dead.push(row);
             }
-            Ok(if looked_at < rows_max { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
-        })?;
-        self.behind = behind.or(self.behind.take());
-        Ok((dead, looked_at < rows_max))
+        }
+        Ok((dead, is_last))
     }
 }

@@ -110,7 +110,7 @@ impl<'a> Audit<'a> {
         let decoded = opened.and_then(|(key, value)| Ok((row_key::parse_name(&key)?, Header::decode(value)?)));
         let Ok((name, mut header)) = decoded else { return self.settle("lost", row, &value, None) };
         let has_values = self.values(&name, &mut header)?;
-        let has_cells = match header.data_type.filter(|_| header.packed.is_none()) {
+        let has_cells = match header.spread_data_type() {
             Some(data_type) => self.cells(data_type, &mut header)?,
             None => true,
         };

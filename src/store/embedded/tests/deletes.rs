@@ -2,6 +2,7 @@
 
 use super::super::log_entry::LogEntry;
 use super::super::reclaim::{Reclaim, Reclaimer};
+use super::super::tree::layers::VISITED_ROWS;
 use super::model::{Item, MIB, Model, wait_until};
 
 fn started() -> Model {
@@ -42,18 +43,20 @@ fn a_few_large_values_among_many_small_ones_give_their_space_back_also_after_a_r
 }
 
 #[test]
-fn an_emptied_set_in_a_large_store_is_merged_once_its_reads_have_cost_as_much() {
+fn an_emptied_set_is_cleaned_up_without_rewriting_other_data() {
     let mut model = started();
     (0..4).for_each(|number| model.put(Item::Object(number), 2 * MIB));
     model.put(Item::Set(0), 1000);
     model.flush();
     model.remove_members(Item::Set(0), 900);
     model.flush();
-    assert_eq!(decision(&model), None);
+    wait_until(|| {
+        VISITED_ROWS.set(0);
+        model.read(Item::Set(0)).unwrap();
+        VISITED_ROWS.get() <= 100
+    });
     (0..4).for_each(|_| model.compare());
-    // Each large value has 33 pieces.
-    wait_until(|| model.tree().stored().versions() < 200 + 4 * 33);
-    model.compare();
+    assert_eq!((decision(&model), model.tree().table_counts().merged_bytes), (None, 0));
 }
 
 #[test]
@@ -76,7 +79,8 @@ fn new_long_keys_are_refused_while_they_take_too_much_memory_and_deletes_make_ro
     let write = |number: usize, key_bytes: usize, value: Option<&'static str>| {
         commits.write(LogEntry::Record(format!("{number:<key_bytes$}").into(), value.map(Into::into)))
     };
-    (0..200).for_each(|number| assert!(write(number, 7000, Some("v")).is_ok()));
+    // The limit is 1 MiB, and keys count before they are flushed.
+    assert_eq!((0..200).filter(|&number| write(number, 7000, Some("v")).is_ok()).count(), 150);
     model.compact().unwrap();
     assert!(write(200, 7000, Some("v")).unwrap_err().to_string().contains("raise store_memory_bytes_max"));
     assert!(write(200, 1000, Some("v")).is_ok() && write(0, 7000, Some("changed")).is_ok());

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use super::blocks::SHORT_KEY_BYTES_MAX;
 use super::bulk::BulkBuilder;
 use super::changes::{ChangedRow, ChangedRows, Changes, ROWS_ONE_BY_ONE_MAX};
-use super::garbage::Garbage;
-use super::layers::TreeView;
+
+use super::layers::{Tombstones, TreeView};
 use super::memtable::SequenceNumber;
 use super::view::{Range, View, Visitor};
-use crate::support::receipt::StoreError;
+use crate::support::receipt::{Cause, StoreError};
 
 /// The key and the value of a row of the sweep's queue.
 pub(crate) type Queued = (Bytes, Bytes);
@@ -23,6 +24,7 @@ pub(crate) struct Batch {
     last: Option<ChangedRow>,
     /// Rows that nobody reads again before they are written. This is used if there are very many.
     unread: Option<BulkBuilder>,
+    bulk_bytes_max: usize,
     /// The sweeps that these changes need.
     queued: Vec<Queued>,
 }
@@ -30,6 +32,7 @@ pub(crate) struct Batch {
 /// The changes of a write, which was prepared from the rows at one sequence number.
 pub(crate) struct Prepared {
     pub(crate) changes: Changes,
+    pub(crate) tombstones: Option<Box<Tombstones>>,
     /// The sweeps that these changes need.
     pub(crate) queued: Vec<Queued>,
     /// The sequence number.
@@ -77,11 +80,23 @@ impl View for Batch {
 impl Batch {
     /// An empty batch on a view.
     pub(crate) fn new(view: TreeView) -> Self {
-        Self { view, changed: BTreeMap::new(), last: None, unread: None, queued: Vec::new() }
+        Self {
+            view,
+            changed: BTreeMap::new(),
+            last: None,
+            unread: None,
+            bulk_bytes_max: usize::MAX,
+            queued: Vec::new(),
+        }
     }
 
-    pub(crate) fn garbage(&self) -> &Garbage {
-        self.view.garbage()
+    pub(crate) fn view(&self) -> &TreeView {
+        &self.view
+    }
+
+    /// Limits the memory for rows with long keys, which can be several times as large as their request.
+    pub(crate) fn limit(&mut self, bulk_bytes_max: usize) {
+        self.bulk_bytes_max = bulk_bytes_max;
     }
 
     /// Prepares for very many rows that nobody reads again.
@@ -90,7 +105,10 @@ impl Batch {
     }
 
     /// Puts or deletes a row. After that, the row may not be read through the batch, nor written in another way.
-    pub(crate) fn write_unread(&mut self, key: Bytes, value: Option<Bytes>) {
+    ///
+    /// # Errors
+    /// When the rows exceed the [limit](Self::limit).
+    pub(crate) fn write_unread(&mut self, key: Bytes, value: Option<Bytes>) -> Result<(), StoreError> {
         match &mut self.unread {
             None => {
                 self.changed.insert(key, value);
@@ -98,8 +116,12 @@ impl Batch {
             Some(unread) => {
                 self.changed.remove(&key);
                 unread.push(&key, value.as_deref());
+                if key.len() > SHORT_KEY_BYTES_MAX && unread.size_bytes() > self.bulk_bytes_max {
+                    return Err(Cause::LongNames { bytes_max: SHORT_KEY_BYTES_MAX }.error());
+                }
             }
         }
+        Ok(())
     }
 
     pub(crate) fn put(&mut self, key: Bytes, value: Bytes) {
@@ -136,6 +158,12 @@ impl Batch {
             unread => Changes::with_bulks(self.changed, unread.unwrap_or_default()),
         };
         changes.last = self.last;
-        Prepared { changes, queued: self.queued, seen: self.view.sequence() }
+        let tombstones = (!changes.rows.is_empty() || !changes.bulks.is_empty()).then(|| {
+            let mut deleted = changes.rows.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key);
+            Box::new(
+                self.view.classify_deletes(&mut deleted, changes.bulks.iter().map(|bulk| bulk.counts.deleted).sum()),
+            )
+        });
+        Prepared { changes, tombstones, queued: self.queued, seen: self.view.sequence() }
     }
 }

@@ -10,7 +10,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use crate::store::embedded::row_key;
+use super::blocks::pinned_bytes;
 
 /// A row that shares fewer bytes with a base is stored completely. So a reader gets it without a copy.
 const SHARED_BYTES_MIN: usize = 64;
@@ -18,6 +18,8 @@ const SHARED_BYTES_MIN: usize = 64;
 const WHOLE_BYTES_MIN: usize = 96;
 /// Values never share their first bytes, which are the version and the length of the row's whole key.
 const VALUE_HEAD_BYTES: usize = 5;
+/// A larger buffer grows in fixed steps, because its unused capacity counts towards the memory limit of the process.
+const DOUBLED_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// This replaces the length of the value if the row is deleted.
 const DELETED: u32 = u32::MAX;
 
@@ -41,8 +43,8 @@ pub(crate) struct Counts {
     pub(crate) deleted: usize,
     /// The size of their keys, in bytes.
     pub(crate) deleted_bytes: usize,
-    /// The number of those deleted rows that scans have to step over.
-    pub(crate) delete_marks: usize,
+    /// The [index memory](pinned_bytes) of the rows with values, after a flush.
+    pub(crate) pinned_bytes: usize,
 }
 
 /// Collects the rows of a bulk in any order. If a key comes several times, the last row is valid.
@@ -134,7 +136,10 @@ fn compare(a: [&[u8]; 2], b: [&[u8]; 2]) -> Ordering {
 }
 
 fn common_bytes(a: &[u8], b: &[u8]) -> usize {
-    let common = a.iter().zip(b).take_while(|(a, b)| a == b).count();
+    const CHUNK_BYTES: usize = 256;
+    let chunks = a.chunks_exact(CHUNK_BYTES).zip(b.chunks_exact(CHUNK_BYTES));
+    let equal = CHUNK_BYTES * chunks.take_while(|(a, b)| a == b).count();
+    let common = equal + a[equal..].iter().zip(&b[equal..]).take_while(|(a, b)| a == b).count();
     if common < SHARED_BYTES_MIN { 0 } else { common }
 }
 
@@ -162,6 +167,9 @@ impl BulkBuilder {
             self.since_base_bytes = 0;
         }
         let at = self.bytes.len();
+        if at >= DOUBLED_BYTES_MAX && self.bytes.capacity() < at + whole_bytes {
+            self.bytes.reserve_exact(whole_bytes.max(DOUBLED_BYTES_MAX / 2));
+        }
         self.bytes.extend_from_slice(&key[key_shared..]);
         if let Some(value) = value {
             self.bytes.extend_from_slice(&value[..head_bytes]);
@@ -183,6 +191,10 @@ impl BulkBuilder {
             self.is_unsorted |= self.rows.compare(before, &slot, &self.bytes).is_ge();
         }
         self.rows.slots.push(slot);
+    }
+
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.bytes.len()
     }
 
     /// The finished bulk.
@@ -208,11 +220,10 @@ impl BulkBuilder {
                 DELETED => {
                     bulk.counts.deleted += 1;
                     bulk.counts.deleted_bytes += shared.len() + own.len();
-                    bulk.counts.delete_marks +=
-                        usize::from(row_key::is_scanned(if shared.is_empty() { own } else { shared }));
                 }
                 value_own => {
                     bulk.counts.put += 1;
+                    bulk.counts.pinned_bytes += pinned_bytes(shared.len() + own.len());
                     bulk.counts.put_bytes += shared.len() + own.len() + (value_own + slot.value_shared) as usize;
                 }
             }

@@ -1,38 +1,45 @@
-//! Estimates what a merge of all tables would gain, in bytes: the space of deleted data, and the work of the scans that
-//! step over it. The crate's own merges look only at the sizes of levels.
+//! Estimates what a merge of all tables would gain, in bytes: the space of deleted data, and the work of the listings and
+//! index queries that step over it. The crate's own merges look only at the sizes of levels.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::memtable::Memtable;
 use super::pieces::value_bytes;
 use super::table_set::TableSet;
+use super::waste::WasteByObject;
 use crate::store::pacing::Pacer;
 
 /// To look up a row costs about as much as to flush this many bytes.
 const LOOK_UP_BYTES: usize = 512;
 
 /// To step over the mark of a deleted row costs about as much as to merge this many bytes.
-pub(super) const DELETE_MARK_BYTES: u64 = 256;
+pub(super) const SKIPPED_ROW_BYTES: u64 = 256;
+/// The size of a typical tombstone in a table.
+pub(super) const DELETE_MARK_BYTES: u64 = 32;
 
 /// The garbage that has come about since all tables were merged, in bytes.
 #[derive(Default)]
-pub(crate) struct Garbage(AtomicU64);
+pub(crate) struct Garbage {
+    bytes: AtomicU64,
+    /// Dead cells are counted for their objects, which can be cleaned up without a merge.
+    pub(crate) objects: WasteByObject,
+}
 
 impl Garbage {
     pub(crate) fn bytes(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
+        self.bytes.load(Ordering::Relaxed)
     }
 
     pub(crate) fn add(&self, bytes: u64) {
         // Most calls add nothing, and all threads share this counter.
         if bytes > 0 {
-            self.0.fetch_add(bytes, Ordering::Relaxed);
+            self.bytes.fetch_add(bytes, Ordering::Relaxed);
         }
     }
 
     /// Notes that a merge has dropped garbage that was counted before it.
     pub(crate) fn collect(&self, bytes: u64) {
-        self.0.fetch_sub(bytes, Ordering::Relaxed);
+        self.bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
     /// Notes that a value replaces a larger one, as a tombstone does. A value of a similar size brings on a merge by

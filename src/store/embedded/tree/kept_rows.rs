@@ -9,6 +9,7 @@ use super::bulk::BulkBuilder;
 use super::cursors::Cursors;
 use super::memtable::{Memtable, SequenceNumber};
 use super::view::{Range, bound_key};
+use crate::store::embedded::row_key;
 use crate::support::receipt::watermark::LogPosition;
 use crate::support::sorting::DynSort;
 
@@ -76,7 +77,8 @@ impl KeptRows {
                 position = position.max(row.position);
                 match row.value() {
                     _ if Some(row.sequence) <= copied => {}
-                    Some(value) if value.len() > COPIED_BYTES_MAX => {
+                    // The values of cut keys repeat the keys, and only a bulk stores their common beginning once.
+                    Some(value) if value.len() > COPIED_BYTES_MAX && !row_key::is_cut(&row.key()) => {
                         kept.write(row.key().to_bytes(), Some(value.to_bytes()), scan.sequence, position);
                     }
                     value => small.push(&row.key(), value.as_deref()),

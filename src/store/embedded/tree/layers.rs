@@ -4,7 +4,7 @@
 //! memtable is written to the tables. Until it is dropped, readers use the previous tables. So the three layers
 //! together have the rows of every moment since the last freeze, and nothing changes for a reader.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use bytes::Bytes;
 use super::changes::Changes;
 use super::counts::Counters;
 use super::cursors::Cursors;
-use super::garbage::{DELETE_MARK_BYTES, Garbage};
+use super::garbage::{Garbage, SKIPPED_ROW_BYTES};
 use super::kept_rows::{KeptBytes, KeptRows, Unread};
 use super::memtable::{Memtable, SequenceNumber};
 use super::outdated::Outdated;
@@ -24,8 +24,21 @@ use super::resting::{Resting, RestingScan};
 use super::table_files::{ReadShare, reopen};
 use super::table_set::{TableRows, TableSet};
 use super::view::{Borrowed, Flow, Range, View, Visitor, bound_key};
+use super::waste::{DEAD_ROWS_MIN, Waste};
+use crate::store::embedded::row_key;
 use crate::support::receipt::StoreError;
 use crate::support::receipt::watermark::LogPosition;
+
+/// A [`Page`] may step over this many tombstones for each row that it may contain.
+const TOMBSTONES_PER_PAGE_ROW: usize = 64;
+/// A page ends with the row that reaches this size.
+const PAGE_BYTES: usize = 1024 * 1024;
+
+#[cfg(test)]
+thread_local! {
+    /// The live and dead rows that the scans of this thread have visited.
+    pub(crate) static VISITED_ROWS: Cell<u64> = const { Cell::new(0) };
+}
 
 /// The layers for all reads from a sequence number on.
 #[derive(Clone)]
@@ -69,7 +82,7 @@ impl Layers {
     }
 
     /// The memtables whose rows the tables may lack, the newer one first.
-    fn unflushed(&self) -> impl Iterator<Item = &Arc<Memtable>> {
+    pub(super) fn unflushed(&self) -> impl Iterator<Item = &Arc<Memtable>> {
         [&self.active].into_iter().chain(&self.frozen)
     }
 
@@ -128,11 +141,31 @@ pub(crate) struct TreeView {
     sequence: SequenceNumber,
     /// The position of the latest write that this view has seen.
     seen: Cell<LogPosition>,
+    /// The header key of the object whose cells are read or deleted.
+    object: RefCell<Option<Bytes>>,
+}
+
+/// The rows for one step of background work.
+#[derive(Default)]
+pub(crate) struct Page {
+    pub(crate) rows: Vec<(Bytes, Bytes)>,
+    pub(crate) tombstones: usize,
+    /// `None` if the range has ended.
+    pub(crate) resume_after: Option<Bytes>,
+}
+
+/// The tombstones of one write, as far as they concern scans.
+#[derive(Default)]
+pub(crate) struct Tombstones {
+    /// The keys of the [transient](super::transient) rows.
+    pub(crate) transient: Vec<Bytes>,
+    /// An object, and the number of other tombstones among its cells.
+    pub(crate) lasting: Option<(Bytes, u64)>,
 }
 
 impl TreeView {
     pub(crate) fn new(layers: Arc<Layers>, sequence: SequenceNumber) -> Self {
-        Self { layers, sequence, seen: Cell::default() }
+        Self { layers, sequence, seen: Cell::default(), object: RefCell::default() }
     }
 
     /// The rows of tables that belong to no tree.
@@ -179,8 +212,60 @@ impl TreeView {
         self.seen.set(self.seen.get().max(position));
     }
 
+    /// Names the object to which the dead cells of later scans and deletes belong.
+    pub(crate) fn attribute_waste_to(&self, header_key: &Bytes) {
+        self.object.replace(Some(header_key.clone()));
+    }
+
+    /// Classifies the rows that a write deletes one by one. It deletes `in_bulks` further rows.
+    pub(crate) fn classify_deletes(&self, keys: &mut dyn Iterator<Item = &Bytes>, in_bulks: usize) -> Tombstones {
+        let (mut transient, mut lasting) = (Vec::new(), in_bulks as u64);
+        for key in keys.filter(|key| row_key::is_scanned(key)) {
+            if self.layers.active.has_single_row(key) && !self.may_be_in_older_layer(key) {
+                transient.push(key.clone());
+            } else {
+                lasting += u64::from(row_key::is_cell(key));
+            }
+        }
+        Tombstones { transient, lasting: self.object.take().filter(|_| lasting > 0).map(|object| (object, lasting)) }
+    }
+
+    fn may_be_in_older_layer(&self, key: &[u8]) -> bool {
+        match self.layers.frozen.as_ref().and_then(|frozen| frozen.get(key, self.sequence)) {
+            Some(version) => version.value.is_some(),
+            None => self.layers.stored.row(key) != Ok(None),
+        }
+    }
+
+    /// Reads the next rows of a range. Unlike a scan, this does a limited amount of work however many rows are deleted.
+    ///
+    /// # Errors
+    /// When a row cannot be read.
+    pub(crate) fn page(&self, range: Range, after: Option<&[u8]>, rows_max: usize) -> Result<Page, StoreError> {
+        let mut rows = self.iter(after.into_iter().fold(range, Range::after));
+        (rows.stored.yields_deleted, rows.blame) = (true, Blame::Nobody);
+        let (mut page, mut size_bytes) = (Page::default(), 0);
+        let _ended = rows.visit_uncounted(|key, value| {
+            size_bytes += key.len() + value.len();
+            match value.is_empty() {
+                true => page.tombstones += 1,
+                false => page.rows.push((key.to_bytes(), value.to_bytes())),
+            }
+            if page.rows.len().max(page.tombstones / TOMBSTONES_PER_PAGE_ROW) < rows_max && size_bytes < PAGE_BYTES {
+                return Ok(ControlFlow::Continue(()));
+            }
+            page.resume_after = Some(key.to_bytes());
+            Ok(ControlFlow::Break(()))
+        })?;
+        Ok(page)
+    }
+
     /// The rows of a range. The result keeps them even if the view is dropped.
     pub(crate) fn iter(&self, range: Range) -> TreeRows {
+        let blame = match bound_key(&range.start).is_some_and(row_key::is_cell) {
+            true => self.object.borrow().clone().map_or(Blame::Nobody, Blame::Object),
+            false => Blame::Store,
+        };
         TreeRows {
             layers: self.layers.clone(),
             sequence: self.sequence,
@@ -192,6 +277,10 @@ impl TreeView {
             seen: LogPosition::default(),
             gate: Gate::OPEN,
             kept: None,
+            blame,
+            returned: 0,
+            skipped: 0,
+            hidden: 0,
         }
     }
 
@@ -261,6 +350,20 @@ pub(crate) struct TreeRows {
     seen: LogPosition,
     gate: Gate,
     kept: Option<Arc<KeptRows>>,
+    blame: Blame,
+    returned: u64,
+    /// The tombstones in memtables that were stepped over.
+    skipped: u64,
+    /// The rows of tables that those tombstones hide.
+    hidden: u64,
+}
+
+/// What needs cleaning if a scan meets many dead rows.
+enum Blame {
+    Store,
+    /// The object with this header key.
+    Object(Bytes),
+    Nobody,
 }
 
 /// Makes a scan break before a large value, so that its reader can first get the memory for it.
@@ -304,7 +407,10 @@ impl Drop for TreeRows {
 impl TreeRows {
     /// The next row. `None` at the end.
     pub(crate) fn next(&mut self) -> Result<Option<(Bytes, Bytes)>, StoreError> {
-        Ok(self.next_uncounted()?.inspect(|_| self.layers.counters.note_scanned(1)))
+        Ok(self.next_uncounted()?.inspect(|_| {
+            self.layers.counters.note_scanned(1);
+            self.returned += 1;
+        }))
     }
 
     /// The same for a scan that serves no request.
@@ -326,6 +432,7 @@ impl TreeRows {
             visit(key, value)
         });
         self.layers.counters.note_scanned(count);
+        self.returned += count;
         visited
     }
 
@@ -346,9 +453,20 @@ impl TreeRows {
         Ok(())
     }
 
-    /// Reports the deleted rows that the scan of the tables has stepped over.
-    fn count_garbage(&self) {
-        self.layers.garbage.add(self.stored.delete_marks * DELETE_MARK_BYTES);
+    /// Reports the dead rows that the scan has stepped over, before `stored` is dropped.
+    fn count_garbage(&mut self) {
+        let [returned, in_memory, hidden] =
+            [&mut self.returned, &mut self.skipped, &mut self.hidden].map(std::mem::take);
+        let skipped = in_memory + hidden + self.stored.delete_marks + self.stored.old_versions;
+        #[cfg(test)]
+        VISITED_ROWS.set(VISITED_ROWS.get() + returned + skipped);
+        match &self.blame {
+            Blame::Store => self.layers.garbage.add((self.stored.delete_marks + hidden) * SKIPPED_ROW_BYTES),
+            Blame::Object(object) if skipped > returned.max(DEAD_ROWS_MIN) => {
+                self.layers.garbage.objects.add(object, Waste { deleted: 0, skipped });
+            }
+            Blame::Object(_) | Blame::Nobody => {}
+        }
     }
 
     fn holds(&self, memtable: &Arc<Memtable>) -> bool {
@@ -415,7 +533,12 @@ impl TreeRows {
             };
             let flow = match (layers.outdated.check(&key), value) {
                 (Ok(()), Some(value)) => visit(key, value),
-                (checked, _) => checked.map(ControlFlow::Continue),
+                (Ok(()), None) if self.stored.yields_deleted => visit(key, key.part(&[])),
+                (checked, _) => {
+                    self.skipped += 1;
+                    self.hidden += u64::from(stored.is_some());
+                    checked.map(ControlFlow::Continue)
+                }
             };
             if written.is_some() {
                 in_memory.advance();

@@ -7,7 +7,7 @@
 //! [bulk](super::bulk), and look-ups and scans search the bulks too.
 
 use std::collections::VecDeque;
-use std::ops::{Bound, ControlFlow};
+use std::ops::{Bound, ControlFlow, RangeInclusive};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::{iter, mem};
@@ -17,9 +17,9 @@ use bytes::Bytes;
 use crossbeam_skiplist::SkipMap;
 use hashbrown::HashTable;
 
+use super::blocks::pinned_bytes;
 use super::bulk::Bulk;
 use super::large_rows::LargeRows;
-use crate::store::embedded::row_key;
 use crate::support::receipt::watermark::LogPosition;
 
 /// The memory for a row without its key and value, in bytes. It includes the nodes, the handles and the overhead of the
@@ -51,8 +51,10 @@ pub(crate) struct Memtable {
     written_over: Mutex<VecDeque<(SequenceNumber, Arc<Row>)>>,
     /// The memory of all rows, in bytes.
     size_bytes: AtomicUsize,
-    /// The number of deleted rows that scans have to step over.
-    delete_marks: AtomicUsize,
+    /// The bytes that the rows of bulks share, and that a flush writes for each row.
+    shared_bytes: AtomicUsize,
+    /// The [index memory](pinned_bytes) of the rows after a flush.
+    pinned_bytes: AtomicUsize,
     /// The number of deletes in all tables.
     deletes: AtomicUsize,
     pub(super) large_rows: LargeRows,
@@ -106,6 +108,8 @@ struct Versions {
     last: Version,
     /// The versions before the last one, the oldest first.
     earlier: Vec<Version>,
+    /// Whether the row is in the ordered list. A [transient](super::transient) row leaves it.
+    is_listed: bool,
 }
 
 impl Row {
@@ -117,7 +121,7 @@ impl Row {
     /// Reads that version in place. A writer of the row waits meanwhile.
     #[inline]
     pub(super) fn read<T>(&self, sequence: SequenceNumber, read: impl FnOnce(&Version) -> T) -> Option<T> {
-        let Versions { last, earlier } = &*self.versions.read().unwrap_or_else(PoisonError::into_inner);
+        let Versions { last, earlier, .. } = &*self.versions.read().unwrap_or_else(PoisonError::into_inner);
         iter::once(last).chain(earlier.iter().rev()).find(|version| version.sequence <= sequence).map(read)
     }
 
@@ -125,16 +129,18 @@ impl Row {
         self.versions.read().unwrap_or_else(PoisonError::into_inner).last.sequence
     }
 
-    fn write(&self, version: Version) {
+    /// Returns whether the row must be added to the ordered list again.
+    fn write(&self, version: Version) -> bool {
         let mut versions = self.versions.write().unwrap_or_else(PoisonError::into_inner);
         let before = mem::replace(&mut versions.last, version);
         versions.earlier.push(before);
+        !mem::replace(&mut versions.is_listed, true)
     }
 
     /// Frees the versions that are visible only before `oldest`. Returns the freed bytes.
     fn let_go(&self, oldest: SequenceNumber) -> usize {
         let mut versions = self.versions.write().unwrap_or_else(PoisonError::into_inner);
-        let Versions { last, earlier } = &mut *versions;
+        let Versions { last, earlier, .. } = &mut *versions;
         let seen_from = match last.sequence <= oldest {
             true => earlier.len(),
             false => earlier.iter().rposition(|version| version.sequence <= oldest).unwrap_or(0),
@@ -154,7 +160,8 @@ impl Default for Memtable {
             bulk_count: AtomicUsize::new(0),
             written_over: Mutex::default(),
             size_bytes: AtomicUsize::new(0),
-            delete_marks: AtomicUsize::new(0),
+            shared_bytes: AtomicUsize::new(0),
+            pinned_bytes: AtomicUsize::new(0),
             deletes: AtomicUsize::new(0),
         }
     }
@@ -175,35 +182,68 @@ impl Memtable {
         if value.is_none() {
             self.deletes.fetch_add(1, Ordering::Relaxed);
         }
-        let is_delete_mark = value.is_none() && row_key::is_scanned(&key);
+
         let version = Version { sequence, position, value };
         let version_bytes = version.size_bytes();
         let hash = self.hasher.hash_one(&key[..]);
         match self.with_row(hash, &key, Arc::clone) {
             Some(row) => {
-                row.write(version);
+                if row.write(version) {
+                    self.in_order.insert(row.key.clone(), row.clone());
+                }
                 self.grow(version_bytes);
                 self.written_over().push_back((sequence, row));
             }
             None => {
                 self.grow(ROW_OVERHEAD_BYTES + key.len() + version_bytes);
-                let versions = RwLock::new(Versions { last: version, earlier: Vec::new() });
+                let versions = RwLock::new(Versions { last: version, earlier: Vec::new(), is_listed: true });
+                self.pinned_bytes.store(self.pinned_bytes() + pinned_bytes(key.len()), Ordering::Relaxed);
                 let row = Arc::new(Row { key: key.clone(), versions });
                 self.in_order.insert(key, row.clone());
                 let mut part = self.part(hash).write().unwrap_or_else(PoisonError::into_inner);
                 part.insert_unique(hash, row, |row| self.hasher.hash_one(&row.key[..]));
             }
         }
-        if is_delete_mark {
-            self.delete_marks.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Whether the memtable has a row, and none of its bulks has the same key.
+    pub(super) fn has_single_row(&self, key: &[u8]) -> bool {
+        let in_bulk = |linked: &Linked| linked.bulk.get(key).map_or(ControlFlow::Continue(()), ControlFlow::Break);
+        self.with_row(self.hasher.hash_one(key), key, |_| ()).is_some()
+            && self.visit_bulks(SequenceNumber(u64::MAX), in_bulk).is_continue()
+    }
+
+    /// Removes a [transient](super::transient) row from the ordered list, unless it was written after `deleted_at`.
+    /// Returns false if the caller must try again later, because one of the snapshots may include the row.
+    pub(super) fn try_unlist(
+        &self,
+        key: &[u8],
+        deleted_at: SequenceNumber,
+        snapshots: &[RangeInclusive<SequenceNumber>],
+    ) -> bool {
+        let Some(row) = self.with_row(self.hasher.hash_one(key), key, Arc::clone) else { return true };
+        let mut versions = row.versions.write().unwrap_or_else(PoisonError::into_inner);
+        if versions.last.sequence != deleted_at {
+            return true;
         }
+        if let Some(first) = versions.earlier.first()
+            && snapshots.iter().any(|snapshot| *snapshot.start() < deleted_at && *snapshot.end() >= first.sequence)
+        {
+            return false;
+        }
+        versions.is_listed = false;
+        self.in_order.remove(key);
+        self.deletes.fetch_sub(1, Ordering::Relaxed);
+        true
     }
 
     /// Adds the rows of a bulk. The time for this does not depend on their number. No other change with the same
     /// sequence number may write one of these rows.
     pub(crate) fn link(&self, bulk: Bulk, sequence: SequenceNumber, position: LogPosition) {
         self.grow(bulk.size_bytes());
-        self.delete_marks.fetch_add(bulk.counts.delete_marks, Ordering::Relaxed);
+        let shared_bytes = (bulk.counts.put_bytes + bulk.counts.deleted_bytes).saturating_sub(bulk.size_bytes());
+        self.shared_bytes.fetch_add(shared_bytes, Ordering::Relaxed);
+        self.pinned_bytes.fetch_add(bulk.counts.pinned_bytes, Ordering::Relaxed);
         self.deletes.fetch_add(bulk.counts.deleted, Ordering::Relaxed);
         let mut bulks = Vec::clone(&self.bulks());
         bulks.push(Linked { bulk: Arc::new(bulk), sequence, position });
@@ -316,14 +356,18 @@ impl Memtable {
         self.size_bytes.load(Ordering::Relaxed)
     }
 
-    /// The number of times that a row was deleted.
+    /// The number of times that a row was deleted, without the rows that have left the ordered list.
     pub(crate) fn deletes(&self) -> usize {
         self.deletes.load(Ordering::Relaxed)
     }
 
-    /// The number of deleted rows in tables that requests scan. A scan has to step over them.
-    pub(crate) fn delete_marks(&self) -> usize {
-        self.delete_marks.load(Ordering::Relaxed)
+    /// The size of the rows as a flush sees them, in bytes.
+    pub(crate) fn expanded_bytes(&self) -> usize {
+        self.size_bytes() + self.shared_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn pinned_bytes(&self) -> usize {
+        self.pinned_bytes.load(Ordering::Relaxed)
     }
 }
 
@@ -431,7 +475,7 @@ mod tests {
         let last: Vec<_> = memtable.last_versions().collect();
         let expected = [("a", value("3")), ("b", None), ("c1", None), ("d", value("5"))];
         assert_eq!(last, expected.map(|(key, value)| (bytes(key), value)));
-        assert_eq!((memtable.delete_marks(), memtable.bulk_count()), (1, 2));
+        assert_eq!(memtable.bulk_count(), 2);
         assert!(memtable.size_bytes() > empty_bytes + 6 * size_of::<usize>());
     }
 
@@ -490,16 +534,17 @@ mod tests {
     }
 
     #[test]
-    fn deleted_rows_in_scanned_tables_are_counted() {
+    fn a_transient_row_stays_listed_only_for_snapshots_that_include_it() {
         let memtable = Memtable::default();
-        let write = |key, value, sequence| memtable.write(bytes(key), value, SequenceNumber(sequence), LogPosition(0));
-        write("c1", value(""), 1);
-        assert_eq!(memtable.delete_marks(), 0);
-        write("c1", None, 2);
-        write("c2", None, 2);
-        write("n", None, 3);
-        write("c3", value(""), 4);
-        write("c3", value(""), 5);
-        assert_eq!(memtable.delete_marks(), 2, "headers do not count");
+        let write = |value, sequence| memtable.write(bytes("c"), value, SequenceNumber(sequence), LogPosition(0));
+        let listed_beside = |from, to| {
+            memtable.try_unlist(b"c", SequenceNumber(5), &[SequenceNumber(from)..=SequenceNumber(to)]);
+            memtable.last_versions().count()
+        };
+        write(value("1"), 3);
+        write(None, 5);
+        assert_eq!([listed_beside(0, 3), listed_beside(4, 9), listed_beside(0, 2)], [1, 1, 0]);
+        write(value("2"), 6);
+        assert_eq!(listed_beside(0, 2), 1, "the row was written again");
     }
 }

@@ -4,6 +4,7 @@
 //! lock of the [commits](super::commit).
 
 pub(crate) mod batch;
+pub(crate) mod blocks;
 pub(crate) mod bulk;
 pub(crate) mod changes;
 pub(crate) mod counts;
@@ -30,13 +31,16 @@ pub(crate) mod table_files;
 pub(crate) mod table_list;
 pub(crate) mod table_set;
 pub(crate) mod tables;
+pub(crate) mod transient;
 mod unfinished;
 mod verified;
 pub(crate) mod view;
+pub(crate) mod waste;
 mod writeback;
 
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
@@ -102,7 +106,8 @@ struct Replaced {
 /// show the earliest moment that anybody can still read.
 struct Generations {
     current: Arc<Layers>,
-    earlier: Vec<Arc<Layers>>,
+    /// Each has the last sequence number that its readers can see.
+    earlier: Vec<(Arc<Layers>, SequenceNumber)>,
 }
 
 // A memtable can be freed when no request reads it any more. The flusher checks this at the given interval, but not
@@ -155,10 +160,10 @@ impl Tree {
         change(&mut next);
         let since = next.since;
         let before = mem::replace(&mut generations.current, Arc::new(next));
-        generations.earlier.push(before);
+        generations.earlier.push((before, since));
         // Only readers of an earlier generation can still pass it on.
-        let unread: Vec<_> = generations.earlier.extract_if(.., |layers| Arc::strong_count(layers) == 1).collect();
-        let oldest = generations.earlier.first().map_or(since, |layers| layers.since);
+        let unread: Vec<_> = generations.earlier.extract_if(.., |(layers, _)| Arc::strong_count(layers) == 1).collect();
+        let oldest = generations.earlier.first().map_or(since, |(layers, _)| layers.since);
         // This may free much memory, which takes time. So it happens without the lock.
         drop(generations);
         drop(unread);
@@ -167,9 +172,21 @@ impl Tree {
 
     /// The current rows.
     pub(crate) fn view(&self) -> TreeView {
-        // The layers must be read first. They have all changes up to the sequence number that is read after them.
-        let layers = self.layers();
-        TreeView::new(layers, self.last_sequence())
+        // The lock ensures that the sequence number belongs to this generation.
+        let generations = self.0.layers.read().unwrap_or_else(PoisonError::into_inner);
+        TreeView::new(generations.current.clone(), self.last_sequence())
+    }
+
+    /// The earlier sequence numbers at which readers may still be reading.
+    fn open_snapshots(&self) -> Vec<RangeInclusive<SequenceNumber>> {
+        self.begin_generation(|_| {});
+        let generations = self.0.layers.read().unwrap_or_else(PoisonError::into_inner);
+        generations.earlier.iter().map(|(layers, until)| layers.since..=*until).collect()
+    }
+
+    /// The [index memory](blocks::pinned_bytes) that flushing the memtables will add.
+    pub(crate) fn unflushed_pinned_bytes(&self) -> usize {
+        self.layers().unflushed().map(|memtable| memtable.pinned_bytes()).sum()
     }
 
     /// The current rows of the tables alone. Even if a reader uses this view for long, it needs no memory for old rows.
@@ -269,8 +286,7 @@ impl Tree {
     /// The current memory of the memtables.
     pub(crate) fn memory_use(&self, active: &Memtable) -> MemoryUse {
         MemoryUse {
-            active_bytes: active.size_bytes(),
-            active_delete_marks: active.delete_marks(),
+            active_bytes: active.expanded_bytes(),
             active_bulks: active.bulk_count(),
             frozen_bytes: self.0.frozen_bytes.load(Ordering::Relaxed),
         }
@@ -279,7 +295,7 @@ impl Tree {
     /// Replaces the active memtable with a new one. Returns the old one, which must be flushed before the next call.
     pub(crate) fn freeze(&self, active: &mut Arc<Memtable>) -> Arc<Memtable> {
         let frozen = mem::take(active);
-        self.0.frozen_bytes.store(frozen.size_bytes(), Ordering::Relaxed);
+        self.0.frozen_bytes.store(frozen.expanded_bytes(), Ordering::Relaxed);
         self.begin_generation(|layers| {
             layers.frozen = Some(frozen.clone());
             layers.active = active.clone();
@@ -304,7 +320,11 @@ impl Tree {
         // If a row is deleted, the tables need a mark for it only if they have the row.
         let mut deleted = deleted.into_iter();
         let rows = frozen.last_versions().filter(|(_, value)| value.is_some() || deleted.next() != Some(None));
-        let rows = pieces::split(merged(rows, metadata))?;
+        #[expect(clippy::expect_used, reason = "metadata is never large, and a frozen memtable does not change")]
+        let read_again = |key: &[u8]| {
+            frozen.get(key, SequenceNumber(u64::MAX)).and_then(|row| row.value).expect("the row was just read")
+        };
+        let rows = pieces::split(merged(rows, metadata), read_again)?;
         let mut pacer = Pacer::begin();
         let rows = rows.inspect(|(key, value)| {
             pacer.note(key.len() + value.as_ref().map_or(0, Bytes::len), &slack);
@@ -423,10 +443,8 @@ const ACTIVE_BULKS_MAX: usize = 64;
 
 /// The memory of the memtables.
 pub(crate) struct MemoryUse {
-    /// The size of the active memtable, in bytes. All sizes here are approximate.
+    /// The size of the active memtable, in bytes. Sizes are approximate, and count shared bytes for each row.
     pub(crate) active_bytes: usize,
-    /// The number of its deleted rows that scans have to step over.
-    pub(crate) active_delete_marks: usize,
     /// The number of its bulks.
     pub(crate) active_bulks: usize,
     /// The size of the memtable that is being flushed, in bytes.

@@ -126,11 +126,15 @@ pub(super) fn cut(owner: Bytes, value: Bytes, number: u64) -> (Bytes, impl Itera
     (head.encode(), pieces_of(head, owner, value))
 }
 
-/// The rows of a flush as the tables get them, in order.
+/// The rows of a flush as the tables get them, in order. Large values are not kept until their pieces are due,
+/// because they may be far larger than the bulk that they come from. `read_again` must return the same value for a key.
 ///
 /// # Errors
 /// When the system gives no random numbers.
-pub(super) fn split(rows: impl Iterator<Item = Row>) -> Result<impl Iterator<Item = Row>, StoreError> {
+pub(super) fn split(
+    rows: impl Iterator<Item = Row>,
+    read_again: impl Fn(&[u8]) -> Bytes + Copy,
+) -> Result<impl Iterator<Item = Row>, StoreError> {
     let mut number =
         getrandom::u64().map_err(|error| StoreError::failed(format!("cannot generate random numbers: {error}")))?;
     let (mut rows, mut large, mut pieces) = (rows.fuse(), Vec::new(), None);
@@ -138,14 +142,17 @@ pub(super) fn split(rows: impl Iterator<Item = Row>) -> Result<impl Iterator<Ite
         Some((key, Some(value))) if is_large(&value) => {
             number = number.wrapping_add(1);
             let head = Head::new(&key, number, value.len());
-            large.push((head, key.clone(), value));
+            large.push((head, key.clone()));
             Some((key, Some(head.encode())))
         }
         Some(row) => Some(row),
         None => {
             let pieces = pieces.get_or_insert_with(|| {
                 large.dyn_sort_by_key(|(head, ..)| head.id);
-                std::mem::take(&mut large).into_iter().flat_map(|(head, owner, value)| pieces_of(head, owner, value))
+                std::mem::take(&mut large).into_iter().flat_map(move |(head, owner)| {
+                    let value = read_again(&owner);
+                    pieces_of(head, owner, value)
+                })
             });
             pieces.next().map(|(key, piece)| (key, Some(piece)))
         }

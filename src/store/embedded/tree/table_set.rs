@@ -156,7 +156,14 @@ impl TableSet {
                 sources.push(Source::new(tables.to_vec(), range));
             }
         }
-        TableRows { sources, is_begun: false, damaged: self.damaged.clone(), delete_marks: 0 }
+        TableRows {
+            sources,
+            is_begun: false,
+            damaged: self.damaged.clone(),
+            delete_marks: 0,
+            old_versions: 0,
+            yields_deleted: false,
+        }
     }
 }
 
@@ -167,6 +174,10 @@ pub(crate) struct TableRows {
     damaged: Arc<DamagedTables>,
     /// The number of deleted rows that were stepped over.
     pub(super) delete_marks: u64,
+    /// The number of replaced versions that were stepped over.
+    pub(super) old_versions: u64,
+    /// Whether deleted rows are returned, with empty values. No stored value is empty.
+    pub(super) yields_deleted: bool,
 }
 
 type Versions = Box<dyn Iterator<Item = lsm_tree::Result<InternalValue>> + Send>;
@@ -253,9 +264,12 @@ impl TableRows {
             self.sources[first].advance(&self.damaged);
             // Other runs may have older versions of the same row.
             for source in &mut self.sources {
-                source.skip_while(&self.damaged, |key| *key == version.key.user_key);
+                while source.next.as_ref().is_some_and(|next| next.key.user_key == version.key.user_key) {
+                    source.advance(&self.damaged);
+                    self.old_versions += 1;
+                }
             }
-            if !version.is_tombstone() {
+            if !version.is_tombstone() || self.yields_deleted {
                 return Ok(Some((version.key.user_key.into(), version.value.into())));
             }
             self.delete_marks += 1;

@@ -22,6 +22,7 @@ use lsm_tree::{
     Table, ValueType,
 };
 
+use super::blocks::BLOCK_SIZE_BYTES;
 use super::damage::{DamagedTables, is_damage, tables_error};
 use super::deletion;
 use super::disk_waits::DiskWaits;
@@ -38,8 +39,6 @@ use crate::store::embedded::open_files::cached_tables_max;
 use crate::store::pacing::Pacer;
 use crate::support::receipt::StoreError;
 
-/// The size of a block of rows before it is compressed, in bytes. A look-up reads one block.
-const BLOCK_SIZE_BYTES: u32 = 4096;
 /// The bits in a table's filter for each of its rows. With ten bits, one in a hundred look-ups reads a block without
 /// need.
 const FILTER_BITS_PER_ROW: f32 = 10.0;

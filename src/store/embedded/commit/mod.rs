@@ -9,55 +9,51 @@
 //! moment. Under the lock, the memtable shows whether these rows have changed since then. If so, the write is prepared
 //! again, without the lock.
 
+mod failures;
+mod flushes;
+
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::{Instant, SystemTime};
 
 use crossbeam_utils::CachePadded;
-use tokio::sync::{oneshot, watch};
-use tokio::time::timeout;
+use tokio::sync::watch;
 
 use super::backlog::Backlog;
 use super::change_rows::{OpenChunks, Signals};
-use super::disk_space::{DiskSpace, Shortages, Work, space_needed};
+use super::disk_space::{DiskSpace, Shortages};
 use super::log::{FrameBuilder, FrameLimits};
 use super::log_entry::{self, LogEntry};
 use super::long_keys::LongKeys;
 use super::merge_signal::MergeSignal;
 use super::objects::change;
+use super::objects::copy::ActiveCopy;
 use super::objects::read::{Found, StoredObject};
 use super::objects::sweep::Sweeper;
 use super::options::RowLimits;
-use super::throttle::{FREE_RUNS, Inflow, RUNS_BEHIND, RUNS_MAX, Throttle, copy_interval};
+use super::throttle::{Inflow, Throttle};
+use super::tree::Tree;
 use super::tree::batch::{Batch, Prepared, Queued};
-use super::tree::layers::TreeView;
+use super::tree::changes::ChangedRows;
+use super::tree::layers::{Tombstones, TreeView};
 use super::tree::memtable::{Memtable, SequenceNumber};
-use super::tree::{MemoryUse, Tree};
+use super::tree::transient::TransientRows;
+use super::tree::waste::Waste;
 use super::{prepare, row_key};
+use crate::domain::dot::Dot;
 use crate::domain::feed::Feeds;
-use crate::store::pacing::{self, SLACK_IF_AWAITED};
 use crate::store::write_budget::WriteBudget;
+use crate::support::receipt::StoreError;
 use crate::support::receipt::watermark::{LogPosition, Watermark, Watermarks};
-use crate::support::receipt::{FailureKind, StoreError};
 use crate::support::telemetry::histogram::Histogram;
 use crate::support::telemetry::measure::{DurableCounts, Measure};
 use crate::support::telemetry::metrics;
 
-/// A memtable with this many marks of deleted rows is flushed, because scans have to step over them. Some thousands
-/// cost a scan a millisecond or two.
-const DELETE_MARKS_MAX: usize = 8 * 1024;
-/// A memtable with this many bulks is flushed, because a look-up searches each of them.
-const FLUSHED_BULKS_MIN: usize = 16;
 /// The size of most entries without their payloads, in bytes.
 const ENTRY_BYTES: usize = 256;
 /// A larger entry is passed to the frame without a copy. It is copied later, when nobody waits for the lock.
 const COPIED_ENTRY_BYTES_MAX: usize = 64 * 1024;
-/// Writers wait once the log has grown to this many times the size that causes a flush. It usually grows to twice that
-/// size, since writes go on during a flush.
-const LOG_UNFLUSHED_TIMES_MAX: u64 = 4;
-/// The sweep stops this many runs before writes are slowed down, even if it is behind.
-const RUNS_LEFT_TO_CLIENTS: usize = 12;
 
 /// The state that writers and the threads of the store share.
 pub(super) struct Commits {
@@ -69,9 +65,11 @@ pub(super) struct Commits {
     log_unflushed_bytes_max: u64,
     pub(super) frame_limits: FrameLimits,
     pub(super) long_keys: LongKeys,
+    /// The memory that the rows of one write may take, in bytes.
+    pub(super) write_bytes_max: usize,
     queue: CachePadded<Mutex<Queue>>,
     pub(super) wake_committer: Condvar,
-    pub(super) wake_flusher: Condvar,
+    pub(super) wake_flusher: Arc<Condvar>,
     /// Permits for writes, within the memory for rows that are not in the tables yet.
     pub(super) budget: WriteBudget,
     throttle: Mutex<(Throttle, Inflow)>,
@@ -134,14 +132,16 @@ pub(super) struct Queue {
     pub(super) freezes: [Option<(LogPosition, SystemTime)>; 2],
     /// Sweeps that have not begun.
     pub(super) sweeps: VecDeque<Queued>,
-    /// The sequence number at which a sweep last wrote the header of an object.
+    /// The sequence number at which a sweep or cleanup last wrote the header of an object.
     pub(super) swept_at: SequenceNumber,
     /// The sequence number at which the active memtable began.
     pub(super) frozen_at: SequenceNumber,
     /// Whether a sweep has work. The flusher then wakes by itself for the next step.
     pub(super) is_sweeping: bool,
-    /// The rows that sweeps have deleted in the active memtable since they were last idle.
-    pub(super) swept_rows: usize,
+    pub(super) copy: Option<ActiveCopy>,
+    pub(super) transient: TransientRows,
+    /// In a server, its actor and the latest time that it has written. Flushes store this as the bound of the clock.
+    pub(super) last_dot: Option<Dot>,
     /// The reason why the store takes no more writes until a restart.
     pub(super) failure: Option<StoreError>,
     /// The reasons why it takes none until the disk has room.
@@ -171,6 +171,11 @@ impl Queue {
         self.failure.as_ref().or(self.shortages.refusal())
     }
 
+    /// The copy that a cleanup is making of the object that an entry changes.
+    fn copy_for(&mut self, entry: &LogEntry) -> Option<&mut ActiveCopy> {
+        self.copy.as_mut().filter(|copy| entry.object() == Some(&copy.object))
+    }
+
     /// Whether a sweep has written the header of the object that an entry changes, after `seen`.
     fn is_overtaken(&self, entry: &LogEntry, seen: SequenceNumber) -> bool {
         let Some(name) = entry.object() else { return false };
@@ -190,7 +195,7 @@ impl Commits {
         log_unflushed_bytes_max: u64,
         position: LogPosition,
     ) -> Result<Self, StoreError> {
-        let sweeps = Sweeper::load(&tree.view())?;
+        let sweeps = Sweeper::load(&tree.view(), row_key::queues())?;
         let active = tree.active();
         let budget = WriteBudget::new(unflushed_size_bytes_max);
         budget.set_held(tree.memory_use(&active).size_bytes());
@@ -206,7 +211,9 @@ impl Commits {
             swept_at: SequenceNumber::default(),
             frozen_at: SequenceNumber::default(),
             is_sweeping: false,
-            swept_rows: 0,
+            copy: None,
+            transient: TransientRows::default(),
+            last_dot: None,
             failure: None,
             shortages: Shortages::default(),
             is_closing: false,
@@ -222,15 +229,17 @@ impl Commits {
         let flushed = Watermark::default();
         flushed.reach(position);
         Ok(Self {
+            wake_flusher: tree.garbage().objects.signal.clone(),
             tree,
             limits,
             unflushed_size_bytes_max,
             log_unflushed_bytes_max,
             frame_limits: FrameLimits::default(),
             long_keys: LongKeys::unlimited(),
+            write_bytes_max: usize::MAX,
             queue: CachePadded::new(Mutex::new(queue)),
             wake_committer: Condvar::new(),
-            wake_flusher: Condvar::new(),
+
             budget,
             throttle: Mutex::new((Throttle::default(), Inflow::new(Instant::now()))),
             sweeper: Mutex::new(Sweeper::new(limits)),
@@ -348,36 +357,79 @@ impl Commits {
         entry: &LogEntry,
     ) -> Result<Prepared, StoreError> {
         let mut batch = Batch::new(view);
+        batch.limit(self.write_bytes_max);
         prepare::add_to(&mut batch, entry, object, self.limits)?;
         Ok(batch.into_prepared())
     }
 
-    /// Makes a prepared write. The engine makes sure that nobody else writes the object in the meantime. But a sweep
-    /// may have ended since then, and may have written the header of the object. If so, this prepares the write again.
-    fn apply(
-        &self,
-        entry: &mut LogEntry,
-        mut encoded: Vec<u8>,
-        mut prepared: Prepared,
-    ) -> Result<LogPosition, StoreError> {
-        let mut overtaken = None;
-        let mut queue = loop {
-            let queue = self.queue();
+    /// Takes the lock at a moment when the prepared rows are valid.
+    ///
+    /// The engine ensures that no other request writes the object, but background work may have changed its header. The
+    /// write is then prepared again. If a cleanup is copying the object, the write is extended to the copy.
+    #[inline]
+    fn lock_for(&self, entry: &mut LogEntry, prepared: &mut Prepared) -> Result<MutexGuard<'_, Queue>, StoreError> {
+        let (mut overtaken, mut mirrored) = (None, None);
+        loop {
+            let mut queue = self.queue();
             if queue.is_closing {
                 return Err(StoreError::Closed);
             }
             if let Some(refusal) = queue.refusal() {
                 return Err(refusal.clone());
             }
-            if !queue.is_overtaken(entry, prepared.seen) {
-                break queue;
+            let copy = queue.copy_for(entry).map(|copy| copy.ids);
+            if queue.is_overtaken(entry, prepared.seen) || (mirrored.is_some() && mirrored != copy) {
+                overtaken.get_or_insert_with(|| OvertakenWriter::new(&self.overtaken_writers));
+                drop(queue);
+                // The old rows can be as large as the request, so they are freed first.
+                (prepared.changes, mirrored) = Default::default();
+                *prepared = self.prepare(self.find(None, entry)?, entry)?;
+            } else if let Some(ids) = copy.filter(|_| mirrored.is_none()) {
+                drop(queue);
+                mirrored = copy;
+                if ids.mirror(&mut prepared.changes, &self.tree.view()).is_err() {
+                    self.queue().copy.take_if(|copy| copy.ids == ids);
+                }
+            } else {
+                return Ok(queue);
             }
-            overtaken.get_or_insert_with(|| OvertakenWriter::new(&self.overtaken_writers));
-            // Its rows can be as large as the request.
-            drop((queue, prepared));
-            let base = self.find(None, entry)?;
-            prepared = self.prepare(base, entry)?;
-        };
+        }
+    }
+
+    /// Accounts for the tombstones of a change that was prepared at `seen`, and has just been applied as `sequence`.
+    pub(super) fn note_tombstones(
+        &self,
+        queue: &mut Queue,
+        tombstones: Tombstones,
+        seen: SequenceNumber,
+        sequence: SequenceNumber,
+    ) {
+        // After a freeze, the tombstones hide rows of the frozen memtable.
+        if seen > queue.frozen_at {
+            queue.transient.add(tombstones.transient, sequence, queue.position);
+            queue.transient.remove_unread(&self.tree, &queue.active, self.watermarks.durable.reached());
+        }
+        if let Some((object, deleted)) = tombstones.lasting {
+            self.tree.garbage().objects.add(&object, Waste { deleted, skipped: 0 });
+        }
+    }
+
+    /// Changes rows for background work, without a log entry. They become durable with the next flush, so losing them in
+    /// a crash must be harmless.
+    pub(super) fn write_unlogged(&self, queue: &Queue, rows: ChangedRows) -> SequenceNumber {
+        let sequence = self.tree.write(&queue.active, rows, queue.position);
+        self.update_budget(queue, &self.tree.memory_use(&queue.active));
+        sequence
+    }
+
+    /// Makes a prepared write.
+    fn apply(
+        &self,
+        entry: &mut LogEntry,
+        mut encoded: Vec<u8>,
+        mut prepared: Prepared,
+    ) -> Result<LogPosition, StoreError> {
+        let mut queue = self.lock_for(entry, &mut prepared)?;
         let in_feeds =
             entry.object().zip(queue.feeds.as_ref()).map(|(name, feeds)| (name, feeds.covering(&name.bucket)));
         let in_feeds = in_feeds.filter(|(_, feeds)| feeds.any());
@@ -397,14 +449,22 @@ impl Commits {
         if !prepared.queued.is_empty() {
             queue.sweeps.extend(prepared.queued);
         }
-        self.tree.write(&queue.active, prepared.changes, position);
-        drop(overtaken);
+        let sequence = self.tree.write(&queue.active, prepared.changes, position);
+        if let Some(tombstones) = prepared.tombstones {
+            self.note_tombstones(&mut queue, *tombstones, prepared.seen, sequence);
+        }
+        if let Some(copy) = queue.copy_for(entry) {
+            copy.written_at = sequence;
+        }
+        if let Some(last) = &mut queue.last_dot {
+            last.time = last.time.max(entry.time_of(last.actor));
+        }
         let memory_use = self.tree.memory_use(&queue.active);
         self.update_budget(&queue, &memory_use);
         let count = queue.frame.count();
         let wake_committer = queue.entries_wanted.take_if(|wanted| count >= *wanted).is_some();
-        let wake_flusher = queue.flusher_waits
-            && ((!queue.is_sweeping && self.has_sweeps(&queue)) || self.is_flush_due(&queue, &memory_use));
+        let wake_flusher =
+            queue.flusher_waits && ((!queue.is_sweeping && self.has_sweeps(&queue)) || self.is_flush_due(&memory_use));
         queue.flusher_waits &= !wake_flusher;
         drop(queue);
         if let Some((name, feeds)) = in_feeds {
@@ -419,9 +479,9 @@ impl Commits {
         Ok(position)
     }
 
-    /// Whether there are sweeps that have not begun.
+    /// Whether there are sweeps or cleanups that have not begun.
     pub(super) fn has_sweeps(&self, queue: &Queue) -> bool {
-        self.limits.rows_swept_per_step_max > 0 && !queue.sweeps.is_empty()
+        self.limits.rows_swept_per_step_max > 0 && (!queue.sweeps.is_empty() || self.tree.garbage().objects.has_due())
     }
 
     pub(super) fn has_overtaken_writers(&self) -> bool {
@@ -448,99 +508,8 @@ impl Commits {
         ]
     }
 
-    /// The reason why the store takes no writes.
-    pub(super) fn failure(&self) -> Option<StoreError> {
-        self.queue().refusal().cloned()
-    }
-
     pub(super) fn space(&self) -> &DiskSpace {
         self.tree.tables().space()
-    }
-
-    /// Whether there are so many runs of new tables that nothing is flushed.
-    pub(super) fn are_flushes_stopped(&self) -> bool {
-        self.new_runs.load(Ordering::Relaxed) >= RUNS_MAX
-    }
-
-    /// Sets the memory in use in the budget.
-    pub(super) fn update_budget(&self, queue: &Queue, memory_use: &MemoryUse) {
-        let bytes = memory_use.size_bytes() + queue.frame.size_bytes();
-        self.space().note_pending(memory_use.active_bytes + memory_use.frozen_bytes + queue.frame.size_bytes());
-        // Besides a large memtable, many bulks or a large log also need a flush. So writers wait in all three cases.
-        let is_full = memory_use.has_many_bulks()
-            || self.unflushed_log_bytes() >= self.log_unflushed_bytes_max.saturating_mul(LOG_UNFLUSHED_TIMES_MAX);
-        self.budget.set_held(if is_full { bytes.max(self.unflushed_size_bytes_max) } else { bytes });
-    }
-
-    /// The bytes of the log that are not in the tables yet.
-    fn unflushed_log_bytes(&self) -> u64 {
-        self.logged_bytes.load(Ordering::Relaxed).saturating_sub(self.flushed_log_bytes.load(Ordering::Relaxed))
-    }
-
-    /// Notes that the active memtable was frozen.
-    pub(super) fn note_frozen(&self) {
-        self.frozen_log_bytes.store(self.logged_bytes.load(Ordering::Relaxed), Ordering::Relaxed);
-    }
-
-    /// Notes that the tables hold the last frozen memtable durably. It ends at `position`. The budget changes later, in
-    /// [`tables_changed`](Self::tables_changed).
-    pub(super) fn note_flushed(&self, position: LogPosition) {
-        self.flushed_log_bytes.store(self.frozen_log_bytes.load(Ordering::Relaxed), Ordering::Relaxed);
-        self.flushed.reach(position);
-    }
-
-    /// Waits until the tables have all previous writes. Each flush makes a run, however small. So one that follows
-    /// another first waits, and longer if there are many runs.
-    ///
-    /// # Errors
-    /// When the store cannot flush.
-    pub(super) async fn flush_for_copy(&self) -> Result<(), StoreError> {
-        let (position, last) = {
-            let queue = self.queue();
-            (queue.position, queue.flush_wanted_at.filter(|_| !self.tree.tables().is_hurried()))
-        };
-        let interval = copy_interval(self.new_runs.load(Ordering::Relaxed));
-        let rest = last.map(|last| interval.saturating_sub(last.elapsed())).filter(|rest| !rest.is_zero());
-        // Another flush may take the writes meanwhile.
-        let flushed = match rest {
-            Some(rest) if let Ok(flushed) = timeout(rest, self.flushed.wait(position)).await => flushed,
-            _ => self.flush_soon().await,
-        };
-        flushed.unwrap_or(Err(StoreError::Closed))
-    }
-
-    /// Requests a flush of all previous writes. The receiver gets the result.
-    pub(super) fn flush_soon(&self) -> oneshot::Receiver<Result<(), StoreError>> {
-        let mut queue = self.queue();
-        let position = queue.position;
-        if queue.refusal().is_none() && !self.flushed.is_reached(position) {
-            (queue.flush_wanted, queue.flush_wanted_at) = (true, Some(Instant::now()));
-        }
-        // Without the lock, writes could resume in between, and nobody would flush.
-        let flushed = self.flushed.wait(position);
-        drop(queue);
-        self.wake_flusher.notify_one();
-        flushed
-    }
-
-    /// Flushes the memtable, also if only the sweep has written to it, and waits for that. This is for the merger alone.
-    /// Returns false if the store takes no writes.
-    pub(super) fn flush_now(&self) -> bool {
-        let (waiter, flushed) = mpsc::channel();
-        let mut queue = self.queue();
-        if queue.is_closing || queue.refusal().is_some() {
-            return false;
-        }
-        (queue.flush_wanted, queue.flush_waiter) = (true, Some(waiter));
-        drop(queue);
-        self.wake_flusher.notify_one();
-        flushed.recv().is_ok()
-    }
-
-    /// Whether the flusher flushes or sweeps.
-    pub(super) fn is_flusher_busy(&self) -> bool {
-        let queue = self.queue();
-        (!queue.flusher_waits || queue.is_sweeping) && !queue.is_closing && queue.refusal().is_none()
     }
 
     /// Refuses all further writes. The previous ones still become durable.
@@ -557,100 +526,6 @@ impl Commits {
         self.wake_flusher.notify_one();
     }
 
-    /// Does work for the log or a flush, and refuses writes for as long as it lacks [room](super::disk_space).
-    ///
-    /// # Errors
-    /// When the work has failed for good. The caller must then fail the store.
-    pub(super) fn with_room<T>(
-        &self,
-        work: Work,
-        attempt: impl FnMut() -> Result<T, StoreError>,
-    ) -> Result<T, StoreError> {
-        let done = self.space().claim_until_done(attempt, |error| {
-            self.note_shortage(work, error);
-            if work == Work::Log {
-                // Nobody waits for the writes that the log still lacks. They become durable later, or never.
-                self.watermarks.all().for_each(|mark| mark.suspend(error));
-            }
-        })?;
-        self.end_shortage(work);
-        Ok(done)
-    }
-
-    /// Refuses writes until [`end_shortage`](Self::end_shortage), and wakes everybody who waits for a flush.
-    pub(super) fn note_shortage(&self, work: Work, error: &StoreError) {
-        self.backlog.iter().for_each(|backlog| backlog.give_way());
-        let merged_bytes = if work == Work::Compaction { self.tree.stored().size_bytes() } else { 0 };
-        let mut queue = self.queue();
-        let is_first = queue.refusal().is_none();
-        let unwritten_bytes = self.unflushed_bytes(&queue) + merged_bytes;
-        queue.shortages.add(work, error, unwritten_bytes);
-        let refusal = queue.refusal().unwrap_or(error).clone();
-        (queue.flush_waiter, queue.frozen_waiter) = (None, None);
-        // After a flush, the log can use its files again.
-        queue.flush_wanted |=
-            work == Work::Log && !self.flushed.is_reached(queue.position) && !self.are_flushes_stopped();
-        self.flushed.suspend(&refusal);
-        self.budget.close();
-        drop(queue);
-        self.wake_flusher.notify_one();
-        if is_first {
-            tracing::error!(error = %refusal, "the disk is full; the store is read-only until space is freed");
-        }
-    }
-
-    /// Notes that work has room, if it had none. Writes resume unless there is another reason.
-    pub(super) fn end_shortage(&self, work: Work) {
-        let mut queue = self.queue();
-        if !queue.shortages.has(work) {
-            return;
-        }
-        queue.shortages.remove(work);
-        if work == Work::Log {
-            self.watermarks.all().for_each(Watermark::resume);
-        }
-        if queue.refusal().is_none() && !queue.is_closing {
-            self.flushed.resume();
-            self.budget.reopen();
-            drop(queue);
-            self.records_version.send_modify(|_| {});
-            tracing::info!("disk space is available again; the store is accepting writes");
-        }
-    }
-
-    fn unflushed_bytes(&self, queue: &Queue) -> u64 {
-        let MemoryUse { active_bytes, frozen_bytes, .. } = self.tree.memory_use(&queue.active);
-        (active_bytes + frozen_bytes) as u64
-    }
-
-    /// Refuses all further writes because of an error, and wakes everybody who waits. Only the first error is kept.
-    pub(super) fn fail(&self, error: &StoreError) {
-        let mut queue = self.queue();
-        let is_first = queue.failure.is_none();
-        // The store closes on a full disk. The errors must not have that kind, which says that they may pass.
-        let (error, reason) = match error {
-            StoreError::Failed { kind: FailureKind::DiskFull, reason } => {
-                (&StoreError::failed(reason), format!("{error}; {}", space_needed(self.unflushed_bytes(&queue))))
-            }
-            _ => (error, error.to_string()),
-        };
-        (queue.flush_waiter, queue.frozen_waiter) = (None, None);
-        let later = || StoreError::ReadOnly { kind: FailureKind::Other, reason: reason.clone() };
-        let later = queue.failure.get_or_insert_with(later).clone();
-        drop(queue);
-        self.watermarks.close(error, &later);
-        self.flushed.close(error, later);
-        self.budget.close();
-        self.space().close();
-        self.end_merging();
-        self.wake_committer.notify_one();
-        self.wake_flusher.notify_one();
-        // This comes last. If the log line cannot be written, everybody has been woken already.
-        if is_first {
-            tracing::error!(error = %reason, "a write failed; the store is read-only until it is restarted");
-        }
-    }
-
     /// Ends the committer's wait for more entries, since no thread is about to write any.
     pub(super) fn end_gathering(&self) {
         if self.is_gathering.load(Ordering::SeqCst) {
@@ -658,67 +533,6 @@ impl Commits {
             drop(self.queue());
             self.wake_committer.notify_one();
         }
-    }
-
-    /// The [slack](pacing) of a flush. Its memory is always waited for.
-    pub(super) fn flush_slack(&self) -> f64 {
-        let slack = pacing::slack(self.budget.held(), self.unflushed_size_bytes_max / 4 * 3);
-        if self.tree.tables().is_hurried() { 0.0 } else { slack.min(SLACK_IF_AWAITED) }
-    }
-
-    /// Whether the sweep may write. It takes no permits, and leaves half of the budget and the last runs to clients.
-    pub(super) fn has_room_to_sweep(&self, queue: &Queue) -> bool {
-        queue.refusal().is_none()
-            && !self.budget.is_half_used()
-            && self.new_runs.load(Ordering::Relaxed) + RUNS_LEFT_TO_CLIENTS < FREE_RUNS
-    }
-
-    /// Whether the active memtable must be flushed now.
-    pub(super) fn is_flush_due(&self, queue: &Queue, memory_use: &MemoryUse) -> bool {
-        // A flush for tombstones only speeds scans up. It waits for the end of a sweep, and for merges that are behind.
-        let has_many_marks = memory_use.active_delete_marks.saturating_sub(queue.swept_rows) >= DELETE_MARKS_MAX;
-        (has_many_marks && self.new_runs.load(Ordering::Relaxed) < RUNS_BEHIND)
-            || (!self.are_flushes_stopped() && self.is_full(memory_use))
-    }
-
-    /// Whether the active memtable is large enough for a flush.
-    fn is_full(&self, memory_use: &MemoryUse) -> bool {
-        let new_log_bytes =
-            || self.logged_bytes.load(Ordering::Relaxed) - self.frozen_log_bytes.load(Ordering::Relaxed);
-        // Large tables need fewer merges. But during the flush, there must be memory for the next memtable.
-        memory_use.active_bytes >= self.unflushed_size_bytes_max / 8 * 3
-            || memory_use.active_bulks >= FLUSHED_BULKS_MIN
-            || new_log_bytes() >= self.log_unflushed_bytes_max
-    }
-
-    /// Notes the growth of the log. If all writers wait for the budget, only this wakes the flusher.
-    pub(super) fn note_log_growth(&self, queue: &mut Queue) {
-        let memory_use = self.tree.memory_use(&queue.active);
-        self.update_budget(queue, &memory_use);
-        if queue.flusher_waits && self.is_flush_due(queue, &memory_use) {
-            queue.flusher_waits = false;
-            self.wake_flusher.notify_one();
-        }
-    }
-
-    /// Updates the throttle and the budget after a flush or a merge.
-    pub(super) fn tables_changed(&self) {
-        let runs = self.tree.new_runs();
-        self.update_throttle(runs);
-        self.long_keys.update(&self.tree);
-        let queue = self.queue();
-        self.new_runs.store(runs, Ordering::Relaxed);
-        self.budget.set_behind(runs >= RUNS_BEHIND);
-        self.update_budget(&queue, &self.tree.memory_use(&queue.active));
-        drop(queue);
-        self.wake_flusher.notify_one();
-    }
-
-    fn update_throttle(&self, runs: usize) {
-        let mut throttle = self.throttle.lock().unwrap_or_else(PoisonError::into_inner);
-        let (throttle, inflow) = &mut *throttle;
-        let came_per_second = inflow.look(Instant::now(), self.budget.admitted());
-        self.budget.limit_rate(throttle.look(runs, came_per_second));
     }
 
     /// Stops the merger, even in the middle of a merge. The next start repeats that merge.

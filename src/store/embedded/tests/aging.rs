@@ -1,0 +1,229 @@
+//! Long-lived maps whose members keep changing. These tests count physical work, including the tombstones that scans
+//! step over. `OMBAK_SEED` repeats one history.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use fastrand::Rng;
+
+use super::super::cleanup::Cleanup;
+use super::super::tree::layers::VISITED_ROWS;
+use super::super::tree::merge_control::Priority;
+use super::super::tree::waste::Waste;
+use super::*;
+use crate::support::test_sizes::sized;
+
+/// A map of two sets, and the members that it must have, oldest first.
+struct AgingMap {
+    bench: Bench,
+    random: Rng,
+    fields: [(Path, VecDeque<Bytes>); 2],
+    has_ordered_names: bool,
+    names_used: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Removal {
+    Oldest(usize),
+    Field,
+    Object,
+}
+
+impl AgingMap {
+    fn new(seed: u64, limits: RowLimits, second_field_bytes: usize) -> Self {
+        println!("seed {seed}");
+        let (mut bench, mut random) = (Bench::new(), Rng::with_seed(seed));
+        bench.commits.limits = limits;
+        let second =
+            Path::root().child(FieldName { name: vec![b'z'; second_field_bytes].into(), kind: FieldKind::Set });
+        let fields = [set("a"), second].map(|path| (path, VecDeque::new()));
+        let mut map = Self { bench, has_ordered_names: random.bool(), random, fields, names_used: 0 };
+        map.restart();
+        map
+    }
+
+    /// Flushes, and forgets the state of all background work.
+    fn restart(&mut self) {
+        self.bench.flush();
+        let Bench { tree, commits, .. } = &mut self.bench;
+        let position = commits.queue().position;
+        *commits = Commits::new(tree.clone(), commits.limits, usize::MAX, u64::MAX, position).unwrap();
+        commits.watermarks.durable.reach(LogPosition(u64::MAX));
+        tree.garbage().objects.reset(&row_key::name(&object("k")).row);
+    }
+
+    fn compact(&self) {
+        self.bench.flush();
+        self.bench.tree.tables().merge_all(Priority::Ordered).unwrap();
+        self.bench.tree.show_tables();
+    }
+
+    /// An update that removes members, and adds members with fresh names.
+    fn entry(&mut self, field: usize, removal: Removal, adds: usize) -> LogEntry {
+        let context = CausalContext::from_iter([Dot { actor: ACTOR, time: Time(self.bench.time) }]);
+        self.bench.time += 1;
+        let (dot, path) = (Dot { actor: ACTOR, time: Time(self.bench.time) }, self.fields[field].0.clone());
+        let key = |member| CellKey { path: path.clone(), element: Element::Member(member) };
+        let members = &mut self.fields[field].1;
+        let targets = match removal {
+            Removal::Oldest(count) => {
+                members.drain(..count.min(members.len())).map(key).map(FloorTarget::Element).collect()
+            }
+            Removal::Field => {
+                members.clear();
+                vec![FloorTarget::Subtree(path.clone())]
+            }
+            Removal::Object => {
+                self.fields.iter_mut().for_each(|(_, members)| members.clear());
+                vec![FloorTarget::Subtree(Path::root())]
+            }
+        };
+        let mut keys = vec![CellKey { path: Path::root(), element: Element::Presence }];
+        for _ in 0..adds {
+            self.names_used += 1;
+            let number = if self.has_ordered_names { self.names_used } else { self.random.u64(..) };
+            let member = Bytes::from(format!("{number:020}"));
+            self.fields[field].1.push_back(member.clone());
+            keys.push(key(member));
+        }
+        let puts = keys.into_iter().map(|key| Cell { key, dot, payload: Payload::Mark }).collect();
+        let floors = targets.into_iter().map(|target| Floor { target, context: context.clone() }).collect();
+        LogEntry::Delta(object("k"), Delta { dot, puts, floors })
+    }
+
+    /// Updates the map, and lets background work finish. Returns the number of rows that the update visited.
+    fn update(&mut self, field: usize, removal: Removal, adds: usize) -> usize {
+        let entry = self.entry(field, removal, adds);
+        VISITED_ROWS.set(0);
+        self.bench.commits.write(entry).unwrap();
+        let visited = VISITED_ROWS.get();
+        Flusher::new(&self.bench.commits).finish_background_work();
+        visited as usize
+    }
+
+    /// Checks a field's members, and returns the number of rows that reading them visited.
+    fn fetch(&self, field: usize) -> usize {
+        let (path, expected) = &self.fields[field];
+        VISITED_ROWS.set(0);
+        let cells = read_cells(&self.bench.tree.view(), &object("k"), &[Selection::Subtree(path.clone())]).unwrap();
+        let found: BTreeSet<_> = cells.all().iter().map(|cell| cell.key.element.clone()).collect();
+        assert_eq!(found, expected.iter().cloned().map(Element::Member).collect());
+        VISITED_ROWS.get() as usize
+    }
+
+    fn header(&self) -> Header {
+        StoredObject::find(&self.bench.tree.view(), &object("k")).unwrap().header.unwrap()
+    }
+
+    fn assert_no_leftover_rows(&self) {
+        Flusher::new(&self.bench.commits).finish_background_work();
+        let members = self.fields.iter().map(|(_, members)| members.len() as u64).sum();
+        assert_eq!(row_count(&self.bench.tree.view()).unwrap(), 1 + self.header().packed.map_or(members, |_| 0));
+        assert_eq!(self.header().floors, 0);
+    }
+}
+
+fn seeds(count: u64) -> std::ops::Range<u64> {
+    std::env::var("OMBAK_SEED").ok().map(|seed| seed.parse().unwrap()).map_or(0..count, |seed| seed..seed + 1)
+}
+
+#[test]
+fn the_cost_of_a_busy_field_does_not_grow_with_its_age() {
+    const ROUNDS: usize = 6;
+    for seed in seeds(sized(10, 200)) {
+        let mut map = AgingMap::new(seed, RowLimits::default(), 1);
+        let [idle, backlog, live] =
+            [[0, 200, 2000], [0, 140, 3000], [1, 10, 150]].map(|sizes| sizes[map.random.usize(..3)]);
+        let batch = live.min(map.random.usize(1..8));
+        let (removal, adds) =
+            if map.random.u8(..3) == 0 { (Removal::Field, live) } else { (Removal::Oldest(batch), batch) };
+        let updates = (200 / adds).max(8);
+        let pattern = format!("{live} members, once {backlog} more, beside {idle}; {removal:?}");
+        map.update(1, Removal::Oldest(0), idle);
+        map.update(0, Removal::Oldest(0), backlog + live);
+        if map.random.bool() {
+            map.compact();
+        }
+        map.update(0, Removal::Oldest(backlog), 0);
+        let before = map.bench.tree.counts();
+        // Tombstones of flushed rows may stay for a while, as long as the object has more live rows.
+        let mut flushed = live + if backlog <= idle + live { backlog } else { 0 };
+        for round in 0..ROUNDS {
+            let visited: usize = (0..updates).map(|_| map.update(0, removal, adds).max(map.fetch(0))).sum();
+            let rows_max = 3 * live + 64 + 2 * flushed.min(idle);
+            flushed += live;
+            assert!(visited / updates <= rows_max, "{} rows in round {round}: {pattern}", visited / updates);
+            match map.random.u8(..6) {
+                0 => map.compact(),
+                1 => map.restart(),
+                2 => map.bench.flush(),
+                _ => {}
+            }
+        }
+        let put = map.bench.tree.counts().since(before).put as usize;
+        assert!(put <= 4 * ROUNDS * updates * (adds + 1) + idle, "{put} rows were written: {pattern}");
+        map.fetch(1);
+        map.assert_no_leftover_rows();
+    }
+}
+
+#[test]
+fn a_map_that_shrinks_is_packed_again_without_being_read() {
+    let mut map = AgingMap::new(1, RowLimits::default(), 1);
+    map.update(0, Removal::Oldest(0), 2010);
+    map.compact();
+    map.update(0, Removal::Oldest(2000), 0);
+    assert!(map.header().packed.is_some());
+    assert_eq!(map.fetch(0), 0);
+}
+
+#[test]
+fn cleanups_lose_nothing_between_writes_flushes_and_crashes() {
+    let mut switches = 0;
+    for seed in seeds(sized(5, 200)) {
+        let limits = RowLimits { packed_size_bytes_max: 4096, packed_cells_max: 8, ..LIMITS };
+        // Some keys are so long that they are cut, and are written in bulk.
+        let mut map = AgingMap::new(seed, limits, if seed % 3 == 0 { 9000 } else { 1 });
+        let mut cleanup: Option<Cleanup> = None;
+        map.update(0, Removal::Oldest(0), 10);
+        for _ in 0..120 {
+            let removal = match map.random.usize(..60) {
+                0 => Removal::Object,
+                1..8 => Removal::Field,
+                count => Removal::Oldest(count % 10),
+            };
+            let (field, adds, steps) = (map.random.usize(..2), map.random.usize(..10), map.random.usize(..4));
+            let entry = map.entry(field, removal, adds);
+            let (id_before, Bench { commits, tree, .. }) = (map.header().data_type, &map.bench);
+            if cleanup.is_none() {
+                (0..10).for_each(|_| _ = map.bench.sweep());
+                tree.garbage().objects.add(&row_key::name(&object("k")).row, Waste { deleted: 0, skipped: 1 << 20 });
+                cleanup = Cleanup::begin(commits);
+            }
+            let mut step = |view| _ = cleanup.take_if(|cleanup| cleanup.step(commits, &view) == StepOutcome::Finished);
+            if steps == 0 {
+                let stale = tree.view();
+                commits.write(entry).unwrap();
+                step(stale);
+            } else {
+                commits.write_around(entry, || (0..steps).for_each(|_| step(tree.view()))).unwrap();
+            }
+            switches += usize::from(map.header().data_type != id_before && !matches!(removal, Removal::Object));
+            match map.random.u8(..40) {
+                0 => {
+                    cleanup = None;
+                    map.restart();
+                }
+                1 => map.bench.flush(),
+                _ => {}
+            }
+            map.fetch(0);
+            map.fetch(1);
+        }
+        while cleanup
+            .as_mut()
+            .is_some_and(|it| it.step(&map.bench.commits, &map.bench.tree.view()) != StepOutcome::Finished)
+        {}
+        map.assert_no_leftover_rows();
+    }
+    assert!(switches > 0);
+}

@@ -1,0 +1,68 @@
+//! Power failures while a set that has lost most of its members is copied to a new id.
+
+use fastrand::Rng;
+use ombak::message::Reply;
+
+use crate::disk::Disk;
+use crate::journal::{Journal, Marks, Record, build_library};
+use crate::requests::{fetch, set, update};
+use crate::run::{Run, data};
+use crate::scratch;
+use crate::support::{Server, sized, wait_until};
+
+fn members(server: &Server) -> Vec<bytes::Bytes> {
+    let Reply::DtFetch(reply) = server.connect().ask(&fetch("sets", "k")) else { panic!("the fetch failed") };
+    reply.value.unwrap().set_value
+}
+
+fn stop(mut server: Server) {
+    server.signal("TERM");
+    assert!(server.wait().success());
+}
+
+#[test]
+fn a_power_failure_during_a_cleanup_changes_no_member() {
+    let dir = tempfile::tempdir().unwrap();
+    let (library, run) = (build_library(dir.path()), Run::new(dir.path()));
+    let names: Vec<_> = (0..21_000).map(|number| format!("{number:05}")).collect();
+    let names: Vec<_> = names.iter().map(String::as_str).collect();
+    let (removed, kept) = names.split_at(11_000);
+    let start = || {
+        let mut command = run.serve(&library);
+        command.env("OMBAK_SLOW_REQUEST_MS", "0");
+        run.start(command).unwrap()
+    };
+    let server = start();
+    server.connect().ask(&update("sets", "k", set(&names, &[])));
+    stop(server);
+
+    // The stop flushes an unfinished copy.
+    let server = start();
+    server.connect().ask(&update("sets", "k", set(&[], removed)));
+    Marks::of(&run.journal).note(b"removed");
+    wait_until("the copy has begun", || server.metric("ombak_store_rows_put_total") > 100.0);
+    stop(server);
+    // The next server deletes that copy, or the old rows if the cleanup did finish.
+    let server = start();
+    assert_eq!(members(&server), kept);
+    stop(server);
+
+    let journal = Journal::read(&run.journal);
+    let (mut disk, mut random) = (Disk::new(&run.root), Rng::with_seed(1));
+    let acknowledged = journal.records().iter().position(|record| matches!(record, Record::Mark(_))).unwrap();
+    let mut syncs = 0_usize;
+    for (at, record) in journal.records().iter().enumerate() {
+        disk.apply(record, &journal);
+        if at < acknowledged || !matches!(record, Record::SyncEnd { .. }) {
+            continue;
+        }
+        syncs += 1;
+        if syncs.is_multiple_of(sized(6, 1)) {
+            let root = scratch();
+            let told = disk.fail(&journal, &mut random, root.path());
+            let server = Server::start_on(&data(root.path()), &[("OMBAK_SLOW_REQUEST_MS", "0")]);
+            assert!(members(&server) == kept, "record {at}: {told}");
+        }
+    }
+    assert!(syncs >= 12, "{syncs}");
+}
