@@ -3,7 +3,7 @@
 //! members.
 //!
 //! `cargo bench --bench data_types` prints a table, compares writes to small and large objects, and then grows the set.
-//! `… -- compare` runs only the comparison. `… -- churn` shows what is left after a million adds and removes.
+//! `… -- compare` runs only the comparison.
 
 use std::hint::black_box;
 use std::net::SocketAddr;
@@ -33,9 +33,6 @@ mod workbench;
 const SIZES: [u64; 5] = [10, 1_000, 10_000, 100_000, 1_000_000];
 
 fn main() {
-    if std::env::args().any(|argument| argument == "churn") {
-        return churn();
-    }
     if std::env::args().any(|argument| argument == "compare") {
         return compare();
     }
@@ -218,88 +215,4 @@ fn add_singly(address: SocketAddr, tenth: u64, connection: u64) {
             assert_eq!(socket.receive().0, 83);
         }
     }
-}
-
-/// Adds and removes a thousand members a million times, without fsync. Shows how long a fetch then takes, and what is
-/// on disk.
-fn churn() {
-    const PAIRS: u64 = 1_000_000;
-    const DISTINCT: u64 = 1_000;
-    let dir = tempfile::tempdir().unwrap();
-    let mut options = without_fsync(dir.path());
-    options.rows.rows_swept_per_step_max = 512;
-    let bench = Workbench::open(options);
-    let name = object("sets", "churned");
-    bench.grow_set(&name, DISTINCT);
-    let reading = |bench: &Workbench| {
-        let best = (0..5).map(|_| {
-            let started = Instant::now();
-            black_box(bench.fetch(&name, DataType::Set));
-            started.elapsed()
-        });
-        best.min().unwrap()
-    };
-    println!("fresh: read in {:?}, {} KiB on disk", reading(&bench), disk(dir.path()) / 1024);
-    let started = Instant::now();
-    let mut worst = Duration::ZERO;
-    for pair in 0..PAIRS {
-        let member = number(pair % DISTINCT);
-        bench.update(&name, remove([member.clone()].into_iter()));
-        bench.update(&name, add([member].into_iter()));
-        if pair % 10_000 == 9_999 {
-            worst = worst.max(reading(&bench));
-        }
-        if pair % 100_000 == 99_999 {
-            let (pairs, seconds) = (pair + 1, started.elapsed().as_secs());
-            println!(
-                "{pairs} pairs after {seconds} s: read in {:?}, {} KiB on disk",
-                reading(&bench),
-                disk(dir.path()) / 1024
-            );
-        }
-    }
-    println!("slowest read on the way: {worst:?}");
-    for pair in 0..DISTINCT {
-        bench.update(&name, remove([number(pair)].into_iter()));
-    }
-    println!("all removed: read in {:?}, {} KiB on disk", reading(&bench), disk(dir.path()) / 1024);
-
-    // A large set shrinks to almost nothing, by removes of single members.
-    let name = object("sets", "shrunk");
-    bench.grow_set(&name, PAIRS);
-    for first in (10..PAIRS).step_by(1_000) {
-        bench.update(&name, remove((first..PAIRS.min(first + 1_000)).map(number)));
-    }
-    let started = Instant::now();
-    let members = bench.fetch(&name, DataType::Set);
-    let first = started.elapsed();
-    let kib = disk(dir.path()) / 1024;
-    println!("a million members but {}: read in {first:?}, {kib} KiB on disk", size_of(&members));
-    let best = (0..5).map(|_| {
-        let started = Instant::now();
-        black_box(bench.fetch(&name, DataType::Set));
-        started.elapsed()
-    });
-    println!("  and again in {:?}", best.min().unwrap());
-}
-
-fn size_of(value: &Value) -> usize {
-    match value {
-        Value::Set(members) => members.len(),
-        _ => 0,
-    }
-}
-
-/// The disk space of a directory in bytes. It can be less than the length of the files, because parts that were never
-/// written take no space.
-fn disk(dir: &DirPath) -> u64 {
-    use std::os::unix::fs::MetadataExt;
-    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
-    entries
-        .map(|entry| match entry.metadata() {
-            Ok(metadata) if metadata.is_dir() => disk(&entry.path()),
-            Ok(metadata) => metadata.blocks() * 512,
-            Err(_) => 0,
-        })
-        .sum()
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use ahash::HashMap;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use bytes::{Buf, BufMut, Bytes};
+use rpds::RedBlackTreeMapSync;
 use sha2::{Digest, Sha256};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -24,7 +25,7 @@ pub(crate) static SEARCH_FEED: BucketName =
     BucketName { bucket_type: Bytes::from_static(LEDGER_TYPE), bucket: Bytes::from_static(b"search feed") };
 
 /// The feed of a bucket.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Feed {
     /// A random number, which stays the same for as long as the feed misses no write.
     pub(crate) epoch: u64,
@@ -32,12 +33,12 @@ pub(crate) struct Feed {
 }
 
 /// All feeds, as one version of the records has them.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Feeds {
     pub(crate) version: u64,
     pub(crate) types: HashMap<Bytes, Feed>,
     /// The buckets that differ from their types.
-    pub(crate) buckets: HashMap<BucketName, Option<Feed>>,
+    pub(crate) buckets: RedBlackTreeMapSync<BucketName, Option<Feed>>,
     pub(crate) catalog: Arc<Catalog>,
     /// The [`SEARCH_FEED`], while there is an index. Each attachment has an epoch of its own.
     pub(crate) search: Option<Feed>,

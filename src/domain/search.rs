@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ahash::{HashMap, RandomState};
 use bytes::Bytes;
+use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -44,7 +45,7 @@ pub(crate) struct Attachment {
 }
 
 /// All of this, as one version of the records has it.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Catalog {
     /// It rises with each version that this process sees.
     pub(crate) generation: u64,
@@ -52,7 +53,7 @@ pub(crate) struct Catalog {
     pub(crate) schemas: BTreeMap<Bytes, SchemaRecord>,
     pub(crate) types: HashMap<Bytes, Attachment>,
     /// The buckets that differ from their types.
-    pub(crate) buckets: HashMap<BucketName, Option<Attachment>>,
+    pub(crate) buckets: RedBlackTreeMapSync<BucketName, Option<Attachment>>,
     /// For each index, a hash of all that decides on its documents.
     pub(crate) fingerprints: HashMap<IndexId, u64>,
 }
@@ -76,7 +77,7 @@ impl Catalog {
         Revision { generation: self.generation, fingerprint: self.fingerprints.get(&index).copied().unwrap_or(0) }
     }
 
-    /// Works out the fingerprints, in a store with this history.
+    /// Works out the fingerprints, in a store with this history. The catalog must not have buckets yet.
     pub(crate) fn with_fingerprints(mut self, history: u64) -> Self {
         let hasher = RandomState::with_seeds(history, 1, 2, 3);
         let mut add = |index, hash| {
@@ -89,12 +90,24 @@ impl Catalog {
         for (name, attachment) in &self.types {
             add(attachment.index, hasher.hash_one((name, attachment)));
         }
-        for (name, own) in &self.buckets {
-            for concerned in own.iter().chain(self.types.get(&name.bucket_type)) {
-                add(concerned.index, hasher.hash_one((name, own)));
+        self
+    }
+
+    /// Sets the attachment of one bucket, and updates the fingerprints.
+    pub(crate) fn attach(&mut self, bucket: &BucketName, attachment: Option<Attachment>, history: u64) {
+        let hasher = RandomState::with_seeds(history, 1, 2, 3);
+        let of_type = self.types.get(&bucket.bucket_type).copied();
+        let new = Some(attachment).filter(|own| *own != of_type);
+        // XOR removes the old entry's hash as it adds the new one's. An index that occurs twice gets two different hashes.
+        for own in self.buckets.get(bucket).copied().into_iter().chain(new) {
+            for (at, concerned) in own.into_iter().chain(of_type).enumerate() {
+                *self.fingerprints.entry(concerned.index).or_default() ^= hasher.hash_one((bucket, own, at));
             }
         }
-        self
+        match new {
+            Some(own) => self.buckets.insert_mut(bucket.clone(), own),
+            None => _ = self.buckets.remove_mut(bucket),
+        }
     }
 
     pub(crate) fn index_of(&self, bucket: &BucketName) -> Option<IndexId> {

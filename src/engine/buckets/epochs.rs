@@ -32,32 +32,49 @@ impl Known {
         }
     }
 
-    /// Works out the feeds, and tells the store. Nobody else may see this state before that.
-    pub(super) fn publish_feeds(&mut self, store: &dyn Store) {
-        let types = self.type_epochs.keys().filter_map(|name| Some((name.clone(), self.feed_of_type(name)?))).collect();
-        let mut feeds = Feeds { version: self.version, types, ..Feeds::default() };
-        let with_props = (!feeds.types.is_empty()).then(|| self.buckets.keys()).into_iter().flatten();
-        let differing =
-            with_props.filter(|name| feeds.types.contains_key(&name.bucket_type)).chain(self.bucket_epochs.keys());
-        feeds.buckets = differing.map(|name| (name.clone(), self.feed_of_bucket(name))).collect();
-        feeds.catalog = Arc::new(self.next_catalog());
-        feeds.search = (!self.indexes.is_empty()).then_some(Feed { epoch: 0, retention: self.search.retention });
+    /// Works out the feeds, and tells the store. Nobody else may see this state before that. If only one bucket has changed,
+    /// the cost does not depend on the other buckets.
+    pub(super) fn publish_feeds(&mut self, store: &dyn Store, only: Option<&BucketName>) {
+        let mut feeds = Feeds { version: self.version, ..Feeds::clone(&self.feeds) };
+        if let Some(bucket) = only {
+            Arc::make_mut(&mut feeds.catalog).generation += 1;
+            self.update_bucket(&mut feeds, bucket);
+        } else {
+            feeds.types =
+                self.type_epochs.keys().filter_map(|name| Some((name.clone(), self.feed_of_type(name)?))).collect();
+            feeds.catalog = Arc::new(self.next_catalog());
+            feeds.search = (!self.indexes.is_empty()).then_some(Feed { epoch: 0, retention: self.search.retention });
+            feeds.buckets = Default::default();
+            for bucket in self.buckets.keys().chain(self.bucket_epochs.keys()).chain(self.bucket_search_epochs.keys()) {
+                self.update_bucket(&mut feeds, bucket);
+            }
+        }
         self.feeds = Arc::new(feeds);
         if let Some(log) = store.abilities().change_log {
             log.set_feeds(self.feeds.clone());
         }
     }
 
+    fn update_bucket(&self, feeds: &mut Feeds, bucket: &BucketName) {
+        match self.feed_of_bucket(bucket) {
+            own if own == feeds.types.get(&bucket.bucket_type).copied() => _ = feeds.buckets.remove_mut(bucket),
+            own => feeds.buckets.insert_mut(bucket.clone(), own),
+        }
+        let attachment = self.searched_bucket(bucket).and_then(|searched| self.attachment(searched));
+        Arc::make_mut(&mut feeds.catalog).attach(bucket, attachment, self.history);
+    }
+
     fn feed_of_type(&self, name: &[u8]) -> Option<Feed> {
         feed(&self.types.get(name)?.props, *self.type_epochs.get(name)?)
     }
 
-    /// The feed of a bucket that has a record.
     fn feed_of_bucket(&self, name: &BucketName) -> Option<Feed> {
-        let epoch = *self.bucket_epochs.get(name)?;
+        let epoch = self.bucket_epochs.get(name).copied();
         match self.buckets.get(name) {
-            Some(entry) => feed(&entry.props, epoch),
-            None => self.feed_of_type(&name.bucket_type).map(|feed| Feed { epoch: feed.epoch ^ epoch, ..feed }),
+            Some(entry) => feed(&entry.props, epoch?),
+            None => {
+                self.feed_of_type(&name.bucket_type).map(|feed| Feed { epoch: feed.epoch ^ epoch.unwrap_or(0), ..feed })
+            }
         }
     }
 }

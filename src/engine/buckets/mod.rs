@@ -109,11 +109,12 @@ impl Shared {
         self.known.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn update(&self, change: impl FnOnce(&mut Known)) {
+    /// `only` names the bucket, if nothing else changes.
+    fn update(&self, only: Option<&BucketName>, change: impl FnOnce(&mut Known)) {
         // The data is sound after a panic, because every change is a single assignment, insertion or removal.
         let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
         change(&mut known);
-        known.publish_feeds(&*self.store);
+        known.publish_feeds(&*self.store, only);
         drop(known);
         self.changed.send_replace(());
     }
@@ -133,7 +134,7 @@ impl Shared {
             EngineError::Store(error) => error,
             error => StoreError::failed(error.to_string()),
         })?;
-        self.update(|old| *old = Known { search: old.search, feeds: old.feeds.clone(), ..known });
+        self.update(None, |old| *old = Known { search: old.search, feeds: old.feeds.clone(), ..known });
         Ok(())
     }
 
@@ -152,7 +153,8 @@ impl Shared {
         let mut receipt = Receipt::default();
         let version = self.store.put_record(change.key(), change.value(epochs), Some(since), &mut receipt).await?;
         receipt.await?;
-        self.update(|known| {
+        let only = if let Change::Bucket(name, _) = &change { Some(name.clone()) } else { None };
+        self.update(only.as_ref(), |known| {
             known.take_in(change, epochs);
             known.version = version;
         });
@@ -199,7 +201,7 @@ impl Buckets {
         // This comes before the records are read, so that no change in between is missed.
         let changes = store.record_changes();
         let mut known = Known::load(&*store).await?;
-        known.publish_feeds(&*store);
+        known.publish_feeds(&*store, None);
         let known = RwLock::new(known);
         let shared = Arc::new(Shared { store, known, changing: Arc::default(), changed: watch::Sender::new(()) });
         if let Some(changes) = changes {

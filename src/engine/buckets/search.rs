@@ -17,7 +17,7 @@ use crate::support::sorting::DynSort;
 
 impl Buckets {
     pub(crate) fn set_search(&self, settings: SearchSettings) {
-        self.shared.update(|known| known.search = settings);
+        self.shared.update(None, |known| known.search = settings);
     }
 
     pub(crate) fn has_search(&self) -> bool {
@@ -80,7 +80,7 @@ impl Known {
         Some((&record.props, self.type_search_epochs.get(name).copied().unwrap_or(0)))
     }
 
-    fn searched_bucket(&self, name: &BucketName) -> Option<(&BucketProps, u64)> {
+    pub(super) fn searched_bucket(&self, name: &BucketName) -> Option<(&BucketProps, u64)> {
         let own = self.bucket_search_epochs.get(name).copied().unwrap_or(0);
         match self.buckets.get(name) {
             Some(entry) => Some((&entry.props, own)),
@@ -106,22 +106,16 @@ impl Known {
         (epoch != 0).then_some(epoch)
     }
 
-    /// The catalog that follows the one in [`Self::feeds`].
+    pub(super) fn attachment(&self, (props, epoch): (&BucketProps, u64)) -> Option<Attachment> {
+        Some(Attachment { index: self.index_in(props)?.id, epoch })
+    }
+
+    /// The catalog that follows the one in [`Self::feeds`], without its buckets.
     pub(super) fn next_catalog(&self) -> Catalog {
         let (generation, indexes) = (self.feeds.catalog.generation + 1, self.indexes.clone());
         let mut catalog = Catalog { generation, indexes, schemas: self.schemas.clone(), ..Catalog::default() };
-        if self.indexes.is_empty() {
-            return catalog;
-        }
-        let attachment = |(props, epoch)| Some(Attachment { index: self.index_in(props)?.id, epoch });
-        let of_type = |name: &Bytes| Some((name.clone(), attachment(self.searched_type(name)?)?));
+        let of_type = |name: &Bytes| Some((name.clone(), self.attachment(self.searched_type(name)?)?));
         catalog.types = self.types.keys().filter_map(of_type).collect();
-        for name in self.buckets.keys().chain(self.bucket_search_epochs.keys()) {
-            let own = self.searched_bucket(name).and_then(attachment);
-            if own.as_ref() != catalog.types.get(&name.bucket_type) {
-                catalog.buckets.insert(name.clone(), own);
-            }
-        }
         catalog.with_fingerprints(self.history)
     }
 }

@@ -31,6 +31,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(6 * 3600);
 const FEED_PAUSES: [Duration; 2] = [Duration::from_secs(1), PAUSE_MIN];
 const FEED_PAUSE_TIMES: u32 = 4;
 
+/// After reading all properties, the task rests, so that a series of changes does not make it read them after each one.
+const BUCKETS_PER_REST_MS: u64 = 16;
 /// The number of names in a page of a listing.
 const PAGE_NAMES: usize = 512;
 
@@ -98,11 +100,11 @@ pub(in crate::engine) fn start(inner: &Arc<Inner>) -> AbortOnDropHandle<()> {
 async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>, lane: Lane) {
     let mut due_at = BTreeMap::<Schedule, Instant>::new();
     while let Some(inner) = inner.upgrade() {
-        let schedules: BTreeSet<_> = inner
-            .buckets
-            .all_props()
-            .iter()
-            .filter_map(|(_, props)| Schedule::of(&inner, props).filter(|it| it.lane() == lane))
+        let all_props = inner.buckets.all_props();
+        let rest = Duration::from_millis(all_props.len() as u64 / BUCKETS_PER_REST_MS).min(FEED_PAUSES[0]);
+        let schedules: BTreeSet<_> = all_props
+            .into_iter()
+            .filter_map(|(_, props)| Schedule::of(&inner, &props).filter(|it| it.lane() == lane))
             .collect_tree();
         let now = Instant::now();
         let first = |schedule: Schedule| now + schedule.pause(Duration::ZERO).min(PAUSE_MIN);
@@ -123,6 +125,9 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>, lane: Lane) {
         }
         drop(inner);
         due_at.extend(due.into_iter().map(|schedule| (schedule, Instant::now() + schedule.pause(searched_for))));
+        if !rest.is_zero() {
+            tokio::time::sleep(rest).await;
+        }
         // If the engine is gone, this ends at once.
         match due_at.values().min() {
             Some(&next) => drop(timeout_at(next, changes.changed()).await),

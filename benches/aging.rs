@@ -1,0 +1,142 @@
+//! Measures the server's CPU time for updates and fetches of long-lived maps. It needs Linux.
+//!
+//! `cargo bench --bench aging` runs everything; `-- patterns`, `backlog`, `rewrites` or `restarts` selects one part.
+//! `OMBAK_UPDATES` sets the age of the old maps (default: 100,000), and `OMBAK_TEST_PROGRAM` selects another server.
+
+use std::ops::Range;
+use std::time::Duration;
+use std::{fs, iter, thread};
+
+use ombak::message::generated::map_field::MapFieldType;
+use ombak::message::{Reply, Request};
+
+use requests::{fetch, field, in_counter, in_map, in_set, map, put, update};
+use support::{Server, setting};
+
+#[path = "../tests/support/requests.rs"]
+mod requests;
+#[path = "../tests/support/mod.rs"]
+mod support;
+
+/// Without a sync for each write, the store's own work is a larger part of the time.
+const ENV: &[(&str, &str)] = &[("OMBAK_DURABILITY", "relaxed:1000"), ("OMBAK_LOG", "error")];
+const SAMPLES: u64 = 300;
+
+fn main() {
+    let wanted = std::env::args().skip(1).find(|argument| !argument.starts_with('-'));
+    let parts: [(&str, fn()); 4] =
+        [("patterns", patterns), ("backlog", backlog), ("rewrites", rewrites), ("restarts", restarts)];
+    parts.iter().filter(|(name, _)| wanted.as_deref().is_none_or(|it| it == *name)).for_each(|(_, part)| part());
+}
+
+/// Sends requests one at a time, and returns the server's CPU time per request, in microseconds.
+fn cost(server: &Server, requests: impl IntoIterator<Item = Request>) -> u64 {
+    let cpu_ns = || -> u64 {
+        let threads = fs::read_dir(format!("/proc/{}/task", server.pid())).unwrap();
+        let stats = threads.filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("schedstat")).ok());
+        stats.map(|line| line.split(' ').next().unwrap().parse::<u64>().unwrap()).sum()
+    };
+    let (mut connection, before, mut count) = (server.connect(), cpu_ns(), 0);
+    for request in requests {
+        let reply = connection.ask(&request);
+        assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
+        count += 1;
+    }
+    cpu_ns().saturating_sub(before) / 1000 / count
+}
+
+fn fetch_cost(server: &Server) -> u64 {
+    cost(server, (0..SAMPLES).map(|_| fetch("maps", "k")))
+}
+
+fn change_set(name: &str, adds: Range<u64>, removes: Range<u64>) -> Request {
+    let names = [adds, removes].map(|numbers| numbers.map(|number| format!("{number:012}")).collect::<Vec<_>>());
+    let [adds, removes] = names.each_ref().map(|names| names.iter().map(String::as_str).collect::<Vec<_>>());
+    update("maps", "k", map(&[], &[in_set(name, &adds, &removes)]))
+}
+
+fn advance_queue(first: u64, length: u64) -> Request {
+    change_set("s", first + length..first + length + 1, first..first + 1)
+}
+
+fn fill(server: &Server, megabytes: usize) {
+    let value: String = iter::repeat_with(fastrand::alphanumeric).take(50_000).collect();
+    cost(server, (0..20 * megabytes).map(|key| put("default", "other", &key.to_string(), &value)));
+}
+
+fn patterns() {
+    println!("µs of an update and a fetch: after 100 updates, and when old");
+    let start = |members| change_set("s", 0..members, 0..0);
+    let pad = || change_set("pad", 0..200, 0..0);
+    age("queue of 10, once 140", vec![start(140), change_set("s", 0..0, 0..130)], |n| advance_queue(130 + n, 10));
+    age("window of 130", vec![start(130)], |n| advance_queue(n, 130));
+    age("window of 2,000", vec![start(2000)], |n| advance_queue(n, 2000));
+    age("replaced set", vec![pad(), start(1)], |n| {
+        update("maps", "k", map(&[field("s", MapFieldType::Set)], &[in_set("s", &[&n.to_string()], &[])]))
+    });
+    age("replaced map", vec![pad(), update("maps", "k", map(&[], &[in_map("m", &[], &[in_counter("c", 1)])]))], |n| {
+        update(
+            "maps",
+            "k",
+            map(&[field("m", MapFieldType::Map)], &[in_map("m", &[], &[in_counter(&n.to_string(), 1)])]),
+        )
+    });
+    age("growing and shrinking", vec![change_set("pad", 0..10, 0..0)], |n| match n % 100 {
+        ..50 => change_set("s", 4 * n..4 * n + 4, 0..0),
+        _ => change_set("s", 0..0, 4 * (n - 50)..4 * (n - 49)),
+    });
+}
+
+fn age(pattern: &str, setup: Vec<Request>, nth_update: fn(u64) -> Request) {
+    let server = Server::start_with(ENV);
+    cost(&server, setup);
+    let [young, old] = [0..100, 100 + SAMPLES..setting("OMBAK_UPDATES", 100_000)].map(|updates| {
+        cost(&server, updates.clone().map(nth_update));
+        (cost(&server, (updates.end..updates.end + SAMPLES).map(nth_update)), fetch_cost(&server))
+    });
+    println!("{pattern:<24} {young:?} {old:?}");
+}
+
+fn backlog() {
+    for members in [11, 5000, 50_000] {
+        let server = Server::start_with(ENV);
+        fill(&server, 20);
+        cost(&server, [change_set("s", 0..members, 0..0)]);
+        server.printed(&["compact"]);
+        cost(&server, (10..members).step_by(500).map(|from| change_set("s", 0..0, from..members.min(from + 500))));
+        thread::sleep(Duration::from_secs(3));
+        println!("ten members that remain from {members}: {} µs per fetch after 3 s", fetch_cost(&server));
+    }
+}
+
+fn rewrites() {
+    for megabytes in [50, 500] {
+        let server = Server::start_with(ENV);
+        fill(&server, megabytes);
+        cost(&server, [change_set("s", 0..2000, 0..0)]);
+        server.printed(&["compact"]);
+        let written =
+            || server.metric("ombak_store_flushed_bytes_total") + server.metric("ombak_store_merged_bytes_total");
+        let before = written();
+        let poll = |n: u64| n.is_multiple_of(50).then(|| fetch("maps", "k"));
+        cost(&server, (0..40_000).flat_map(|n| iter::once(advance_queue(n, 2000)).chain(poll(n))));
+        // An idle store decides on a compaction within ten seconds.
+        thread::sleep(Duration::from_secs(15));
+        println!("a polled queue beside {megabytes} MB: {} bytes of tables written", written() - before);
+    }
+}
+
+fn restarts() {
+    let dir = tempfile::tempdir().unwrap();
+    for restarts in 0..=30 {
+        let mut server = Server::start_on(&dir.path().join("data"), ENV);
+        let runs = server.metric("ombak_store_new_runs");
+        println!(
+            "200 members that were added again before {restarts} restarts: {} µs per fetch, {runs} new runs",
+            fetch_cost(&server)
+        );
+        cost(&server, [change_set("s", 0..200, 0..0)]);
+        server.signal("TERM");
+        server.wait();
+    }
+}
