@@ -12,7 +12,7 @@
 use bytes::Bytes;
 
 use super::commit::{Commits, Queue};
-use super::objects::copy::{ActiveCopy, CopyIds};
+use super::objects::copy::{ActiveCopy, CopyIds, has_sweeps};
 use super::objects::header::Header;
 use super::objects::sweep::{StepOutcome, Sweeper};
 use super::row_key::{self, CELLS, QUEUE, RowId, RowKey};
@@ -72,7 +72,10 @@ impl Cleanup {
         let value = view.get(&row).ok()??;
         let from = Header::of_row(&value).ok()?.spread_data_type()?;
         let whole = row_value::split(&value).ok()?.0.map(Bytes::copy_from_slice);
-        let ids = CopyIds { from, to: from.with_actor(getrandom::u64().ok()?) };
+        let ids = CopyIds { from, to: from.with_suffix(getrandom::u32().ok()?) };
+        if ids.to == from || has_sweeps(view, ids.to).ok()? {
+            return None;
+        }
         Some(Self { name: RowKey { row, whole }, ids, waste, phase: Phase::Count(Counts::default()), after: None })
     }
 
@@ -91,7 +94,8 @@ impl Cleanup {
             commits.queue().copy = None;
             // If these sweeps cannot be read now, the next startup finds them.
             let sweeps = Sweeper::load(&commits.tree.view(), &row_key::table_of(QUEUE, self.ids.to));
-            commits.queue().sweeps.extend(sweeps.unwrap_or_default());
+            // They go first, because a repair mistakes a copy for an unfinished one until its root has been swept.
+            sweeps.into_iter().flatten().rev().for_each(|sweep| commits.queue().sweeps.push_front(sweep));
         }
         outcome
     }

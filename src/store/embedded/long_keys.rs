@@ -2,7 +2,7 @@
 //!
 //! The upper part of each table's index stays in memory. For ordinary keys it is a tiny part of the data. But it has
 //! every sixteenth key of 1 KiB, and every key of 4 KiB, so a client could fill the memory with long names or members.
-//! Keys count from the moment they are written, because a flush cannot refuse them.
+//! A second, higher limit includes unflushed keys, because a flush cannot refuse them.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -12,8 +12,10 @@ use super::tree::changes::Changes;
 use super::tree::view::View;
 use crate::support::receipt::{Cause, StoreError};
 
-/// The write that crosses the limit, and new versions of existing rows, may take the indexes to this multiple of it.
+/// Unflushed rows, and new versions of existing rows, may take the indexes to this multiple of their limit.
 const OVERSHOOT_TIMES_MAX: u64 = 3;
+/// The index memory for the longest keys at 32 levels of nesting, with a margin.
+const REMOVAL_BYTES_MAX: u64 = 512 * 1024;
 
 /// Refuses rows with long keys while the indexes take too much memory.
 pub(super) struct LongKeys {
@@ -57,15 +59,18 @@ impl LongKeys {
         for (key, value) in &changes.rows {
             added_bytes += value.as_ref().map_or(0, |_| pinned_bytes(key.len()));
         }
-        // A delete rewrites the header, so a header alone never counts as too much.
         let has_long_header = changes.last.as_ref().is_some_and(|(key, _)| key.len() > SHORT_KEY_BYTES_MAX);
         if added_bytes == 0 && !has_long_header { Ok(()) } else { self.check_long(tree, changes, added_bytes as u64) }
     }
 
     fn check_long(&self, tree: &Tree, changes: &Changes, added_bytes: u64) -> Result<(), StoreError> {
-        let used_bytes = self.used_bytes(tree);
-        let overshoots = used_bytes + added_bytes > self.index_bytes_max.saturating_mul(OVERSHOOT_TIMES_MAX);
-        if (added_bytes > 0 && overshoots) || (used_bytes > self.index_bytes_max && adds_long_key(tree, changes)?) {
+        let is_full = self.stored_bytes.load(Ordering::Relaxed) > self.index_bytes_max;
+        let overshoots = self.used_bytes(tree) + added_bytes > self.index_bytes_max.saturating_mul(OVERSHOOT_TIMES_MAX);
+        // A removal also rewrites the header and the presence of the enclosing fields.
+        let deletes =
+            changes.rows.values().any(Option::is_none) || changes.bulks.iter().any(|bulk| bulk.counts.deleted > 0);
+        let is_exempt = added_bytes <= if deletes { REMOVAL_BYTES_MAX } else { 0 };
+        if (overshoots && !is_exempt) || ((is_full || overshoots) && adds_long_key(tree, changes)?) {
             self.has_refused.store(true, Ordering::Relaxed);
             return Err(Cause::LongNames { bytes_max: SHORT_KEY_BYTES_MAX }.error());
         }

@@ -79,13 +79,14 @@ const CELL_KEY_BYTES: usize = 128;
 const FLOOR: u8 = 0x08;
 
 /// The id in the keys of an object's siblings, or of its data type. It is the dot of the first write of these rows,
-/// unless a cleanup has replaced the actor with a random number.
+/// unless a cleanup has replaced its last four bytes with a random number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RowId(pub(super) [u8; 16]);
 
 impl RowId {
-    pub(super) fn with_actor(mut self, actor: u64) -> Self {
-        self.0[8..].copy_from_slice(&actor.to_be_bytes());
+    /// The id of a copy. It keeps its beginning, so that a repair can find it.
+    pub(super) fn with_suffix(mut self, suffix: u32) -> Self {
+        self.0[12..].copy_from_slice(&suffix.to_be_bytes());
         self
     }
 

@@ -2,13 +2,15 @@
 
 use bytes::Bytes;
 
+use crate::domain::cell::Path;
 use crate::domain::key::ObjectName;
 use crate::store::embedded::row_key::{self, CELLS, PREFIX_BYTES, QUEUE, RowId};
 use crate::store::embedded::row_value;
 use crate::store::embedded::tree::bulk::BulkBuilder;
 use crate::store::embedded::tree::changes::{ChangedRow, Changes};
+use crate::store::embedded::tree::layers::TreeView;
 use crate::store::embedded::tree::memtable::SequenceNumber;
-use crate::store::embedded::tree::view::View;
+use crate::store::embedded::tree::view::{Range, View};
 use crate::support::receipt::StoreError;
 
 /// A larger write cancels the copy, because its permit does not cover a second set of rows.
@@ -82,4 +84,28 @@ impl CopyIds {
             None => Ok(Some((row_key::with_id(key, self.to).row, None))),
         }
     }
+}
+
+pub(crate) fn has_sweeps(view: &TreeView, id: RowId) -> Result<bool, StoreError> {
+    Ok(view.iter(Range::prefix(&row_key::table_of(QUEUE, id))).next_uncounted()?.is_some())
+}
+
+/// Finds the id to which cleanups have moved a data type. A repair needs this if only an older header has survived.
+pub(crate) fn find_moved(view: &TreeView, old: RowId) -> Result<Option<RowId>, StoreError> {
+    let cells_of = |id| Range::prefix(&row_key::table_of(CELLS, id));
+    let mut copies = Range { start: cells_of(old.with_suffix(0)).start, end: cells_of(old.with_suffix(u32::MAX)).end };
+    let mut finished = Vec::new();
+    while let Some((key, _)) = view.iter(copies.clone()).next_uncounted()? {
+        let Some(id) = key.get(1..).and_then(<[u8]>::first_chunk).copied().map(RowId) else { break };
+        // Both replaced rows and unfinished copies have a sweep of their root.
+        if view.get(&row_key::queue(id, &Path::root()).row)?.is_none() {
+            finished.push(id);
+        }
+        // No path begins with this byte.
+        copies = copies.after(&[&row_key::table_of(CELLS, id)[..], &[u8::MAX]].concat().max(key.to_vec()));
+    }
+    Ok(match finished[..] {
+        [only] if only != old => Some(only),
+        _ => None,
+    })
 }

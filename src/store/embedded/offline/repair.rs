@@ -5,7 +5,7 @@
 //! the directory is as before, or it has no tables, so that a start refuses it and the next repair finishes the work.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::ops::ControlFlow;
@@ -23,15 +23,18 @@ use crate::store::embedded::examine::whole_log;
 use crate::store::embedded::log::{self, ExpectedLog, LogError};
 use crate::store::embedded::maps::codec::encode_state;
 use crate::store::embedded::metadata::{self, NO_LOG, NewMetadata};
+use crate::store::embedded::objects::copy::find_moved;
+use crate::store::embedded::objects::header::Header;
 use crate::store::embedded::open::later_bound;
 use crate::store::embedded::options::EmbeddedOptions;
 use crate::store::embedded::replay::{flush, replay};
+use crate::store::embedded::row_key::RowKey;
 use crate::store::embedded::tree::Tree;
 use crate::store::embedded::tree::changes::ChangedRows;
 use crate::store::embedded::tree::salvage::{Salvage, Salvaged};
 use crate::store::embedded::tree::table_files::TableFiles;
 use crate::store::embedded::tree::tables::Tables;
-use crate::store::embedded::tree::view::View;
+use crate::store::embedded::tree::view::{Range, View};
 use crate::store::embedded::{identity, maps, row_key, row_value, unsecured};
 use crate::store::records::{HISTORY, MAP_GROUP, STANDBY, new_history};
 use crate::support::receipt::StoreError;
@@ -160,6 +163,7 @@ fn rebuild(
     let latest = copy_rows(&salvage, &tables, report)?;
     let is_certain = |row: &Bytes| latest.contains(row) || !salvage.may_lack(row);
     let tree = Tree::new(tables, 0, lock);
+    reconnect_moved_cells(&tree, &is_certain)?;
     let copied = tree.view_of_tables();
     let (position, is_log_whole) = replay_log(store, &tree, is_certain)?;
     report_partial(&salvage, &copied, &tree.view(), report)?;
@@ -238,6 +242,23 @@ fn copy_rows(salvage: &Salvage, tables: &Tables, report: &dyn Observer) -> Resul
     // This moves them to the last level.
     tables.merge_some()?;
     Ok(latest)
+}
+
+/// Points outdated headers at the cells that a cleanup has moved since. The audit would otherwise delete those cells.
+fn reconnect_moved_cells(tree: &Tree, is_certain: &dyn Fn(&Bytes) -> bool) -> Result<(), StoreError> {
+    let (view, mut headers) = (tree.view_of_tables(), BTreeMap::new());
+    let mut rows = view.iter(Range::prefix(row_key::names()));
+    while let Some((row, value)) = rows.next()? {
+        if let Ok(mut header) = Header::of_row(&value)
+            && let Some(old) = header.spread_data_type().filter(|_| !is_certain(&row))
+            && let Some(moved) = find_moved(&view, old)?
+        {
+            header.data_type = Some(moved);
+            let whole = row_value::split(&value)?.0.map(Bytes::copy_from_slice);
+            headers.insert(row.clone(), header.encode(&RowKey { row, whole }));
+        }
+    }
+    if headers.is_empty() { Ok(()) } else { tree.put_in_tables(headers) }
 }
 
 /// Names the objects that the log has made anew, although they may have had content in a gap.

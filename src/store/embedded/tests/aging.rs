@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, VecDeque};
 use fastrand::Rng;
 
 use super::super::cleanup::Cleanup;
+use super::super::objects::copy::find_moved;
 use super::super::tree::layers::VISITED_ROWS;
 use super::super::tree::merge_control::Priority;
 use super::super::tree::waste::Waste;
@@ -226,4 +227,15 @@ fn cleanups_lose_nothing_between_writes_flushes_and_crashes() {
         map.assert_no_leftover_rows();
     }
     assert!(switches > 0);
+}
+
+#[test]
+fn moved_cells_can_be_found_from_an_older_header() {
+    let mut map = AgingMap::new(1, RowLimits::default(), 1);
+    map.update(0, Removal::Oldest(0), 600);
+    map.compact();
+    let old = map.header().data_type.unwrap();
+    assert_eq!(find_moved(&map.bench.tree.view(), old), Ok(None));
+    map.update(0, Removal::Oldest(400), 0);
+    assert_eq!(find_moved(&map.bench.tree.view(), old), Ok(map.header().data_type));
 }

@@ -79,8 +79,7 @@ fn new_long_keys_are_refused_while_they_take_too_much_memory_and_deletes_make_ro
     let write = |number: usize, key_bytes: usize, value: Option<&'static str>| {
         commits.write(LogEntry::Record(format!("{number:<key_bytes$}").into(), value.map(Into::into)))
     };
-    // The limit is 1 MiB, and keys count before they are flushed.
-    assert_eq!((0..200).filter(|&number| write(number, 7000, Some("v")).is_ok()).count(), 150);
+    (0..200).for_each(|number| assert!(write(number, 7000, Some("v")).is_ok()));
     model.compact().unwrap();
     assert!(write(200, 7000, Some("v")).unwrap_err().to_string().contains("raise store_memory_bytes_max"));
     assert!(write(200, 1000, Some("v")).is_ok() && write(0, 7000, Some("changed")).is_ok());
@@ -92,4 +91,13 @@ fn new_long_keys_are_refused_while_they_take_too_much_memory_and_deletes_make_ro
     model.compact().unwrap();
     (0..100).for_each(|number| assert!(write(number, 7000, None).is_ok()));
     wait_until(|| write(200, 7000, Some("v")).is_ok());
+}
+
+#[test]
+fn long_keys_are_limited_before_they_are_flushed() {
+    let mut bench = super::Bench::new();
+    bench.commits.long_keys.index_bytes_max = 70_010;
+    let write =
+        |number: &usize| bench.commits.write(LogEntry::Record(format!("{number:<7000}").into(), Some("v".into())));
+    assert_eq!((0..100).filter(|number| write(number).is_ok()).count(), 30);
 }

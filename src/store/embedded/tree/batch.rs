@@ -116,7 +116,7 @@ impl Batch {
             Some(unread) => {
                 self.changed.remove(&key);
                 unread.push(&key, value.as_deref());
-                if key.len() > SHORT_KEY_BYTES_MAX && unread.size_bytes() > self.bulk_bytes_max {
+                if value.is_some() && key.len() > SHORT_KEY_BYTES_MAX && unread.size_bytes() > self.bulk_bytes_max {
                     return Err(Cause::LongNames { bytes_max: SHORT_KEY_BYTES_MAX }.error());
                 }
             }

@@ -12,5 +12,5 @@ pub(crate) fn pinned_bytes(key_bytes: usize) -> usize {
     if key_bytes <= SHORT_KEY_BYTES_MAX {
         return 0;
     }
-    key_bytes / (BLOCK_SIZE_BYTES as usize / key_bytes).max(1).pow(2)
+    key_bytes / (BLOCK_SIZE_BYTES as usize).div_ceil(key_bytes).pow(2)
 }
