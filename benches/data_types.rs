@@ -8,11 +8,11 @@
 use std::hint::black_box;
 use std::net::SocketAddr;
 use std::path::Path as DirPath;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use ombak::domain::cell::{FieldKind, Path};
-use ombak::domain::datatype::value::{Value, ValueBuilder};
+use ombak::domain::datatype::value::ValueBuilder;
 use ombak::domain::datatype::{DataType, Operation};
 use ombak::domain::key::ObjectName;
 use ombak::message::Reply;
