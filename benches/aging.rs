@@ -2,16 +2,17 @@
 //!
 //! `cargo bench --bench aging` runs everything; `-- patterns`, `backlog`, `rewrites` or `restarts` selects one part.
 //! `OMBAK_UPDATES` sets the age of the old maps (default: 100,000), and `OMBAK_TEST_PROGRAM` selects another server.
+//! `patterns` also runs under `tests/cassandra/with.sh`, and then reports elapsed time.
 
 use std::ops::Range;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{fs, iter, thread};
 
 use ombak::message::generated::map_field::MapFieldType;
 use ombak::message::{Reply, Request};
 
 use requests::{fetch, field, in_counter, in_map, in_set, map, put, update};
-use support::{Server, setting};
+use support::{Server, cluster_env, setting};
 
 #[path = "../tests/support/requests.rs"]
 mod requests;
@@ -37,12 +38,14 @@ fn cost(server: &Server, requests: impl IntoIterator<Item = Request>) -> u64 {
         stats.map(|line| line.split(' ').next().unwrap().parse::<u64>().unwrap()).sum()
     };
     let (mut connection, before, mut count) = (server.connect(), cpu_ns(), 0);
+    let began = Instant::now();
     for request in requests {
         let reply = connection.ask(&request);
         assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
         count += 1;
     }
-    cpu_ns().saturating_sub(before) / 1000 / count
+    let ns = if cluster_env().is_empty() { cpu_ns().saturating_sub(before) } else { began.elapsed().as_nanos() as u64 };
+    ns / 1000 / count
 }
 
 fn fetch_cost(server: &Server) -> u64 {
@@ -88,7 +91,7 @@ fn patterns() {
 }
 
 fn age(pattern: &str, setup: Vec<Request>, nth_update: fn(u64) -> Request) {
-    let server = Server::start_with(ENV);
+    let server = Server::start_with(if cluster_env().is_empty() { ENV } else { &ENV[1..] });
     cost(&server, setup);
     let [young, old] = [0..100, 100 + SAMPLES..setting("OMBAK_UPDATES", 100_000)].map(|updates| {
         cost(&server, updates.clone().map(nth_update));
