@@ -201,10 +201,19 @@ fn privileged_the_memory_limit_refuses_writes_instead_of_leaving_a_gap() {
     primary.printed(&["compact"]);
     wait_until("full files are uploaded early", || metric(&primary, "backlog_bytes") < Some(8.0 * MIB as f64));
     site.s3.set(Fault::Refuses);
-    // The server may still be deleting obsolete files, so some of these writes can find space on the disk.
-    let acknowledged = (28..).inspect(|_| disk.fill()).take_while(|&key| put_large(&primary, key, MIB)).count();
-    let on_disk: u64 = files(&disk.path("data/backlog")).iter().map(|file| file.metadata().unwrap().len()).sum();
-    let in_memory = metric(&primary, "backlog_bytes").unwrap() - on_disk as f64;
+    // The server may delete an obsolete file at any time, and then move part of the backlog into the freed space. The
+    // memory is therefore measured before each write, and not after the refusal.
+    let (mut acknowledged, mut in_memory) = (0, 0.0);
+    loop {
+        disk.fill();
+        let paths = files(&disk.path("data/backlog"));
+        let on_disk: u64 = paths.iter().filter_map(|path| path.metadata().ok()).map(|file| file.len()).sum();
+        let before = metric(&primary, "backlog_bytes").unwrap() - on_disk as f64;
+        if !put_large(&primary, 28 + acknowledged, MIB) {
+            break;
+        }
+        (acknowledged, in_memory) = (acknowledged + 1, before + MIB as f64);
+    }
     // The last write has crossed the limit. The margin covers its metadata and the directory's other files.
     assert!((15.99..17.01).contains(&(in_memory / MIB as f64)), "{in_memory} bytes after {acknowledged} writes");
     assert_eq!(metric(&primary, "gaps_total"), Some(0.0));
