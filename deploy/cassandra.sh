@@ -22,7 +22,7 @@ flock --nonblock 9 || { echo "a cluster already runs on $dir" >&2; exit 1; }
 servers=()
 stop() {
     # The servers need the nodes to end their leases.
-    for pid in "${servers[@]}"; do
+    for pid in ${servers[@]+"${servers[@]}"}; do
         kill "$pid" 2>/dev/null || true
         wait "$pid" 2>/dev/null || true
     done

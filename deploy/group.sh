@@ -24,7 +24,7 @@ members=()
 etcd=
 stop() {
     # The members need etcd to hand over.
-    for pid in "${members[@]}" $etcd; do
+    for pid in ${members[@]+"${members[@]}"} $etcd; do
         kill "$pid" 2>/dev/null || true
         wait "$pid" 2>/dev/null || true
     done

@@ -28,7 +28,7 @@ build() { # flag
     flags+=("$1")
     # With --target, the flags do not apply to build scripts and macros. The encoded form allows spaces in paths.
     CARGO_ENCODED_RUSTFLAGS=$(IFS=$'\x1f'; echo "${flags[*]}") \
-        cargo build --locked --profile dist --target "$target" --target-dir "$dir" "${options[@]}" >&2
+        cargo build --locked --profile dist --target "$target" --target-dir "$dir" ${options[@]+"${options[@]}"} >&2
 }
 
 rm -rf "$dir/profiles"

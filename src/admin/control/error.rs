@@ -18,7 +18,11 @@ pub enum ControlError {
         data_dir: PathBuf,
     },
     /// The socket cannot be created.
-    #[error("cannot create the control socket in {}: {cause}", data_dir.display())]
+    #[error(
+        "cannot create the control socket in {}: {cause}. If this file system cannot hold Unix sockets, put the data \
+         directory on another one, such as a named volume in a container",
+        data_dir.display()
+    )]
     Bind {
         /// The directory.
         data_dir: PathBuf,

@@ -36,8 +36,16 @@ impl SocketPath {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
+        self.bind_new()
+    }
+
+    /// Listens on a path that does not exist yet.
+    pub(super) fn bind_new(&self) -> io::Result<UnixListener> {
         let listener = UnixListener::bind(&self.path)?;
-        fs::set_permissions(&self.path, fs::Permissions::from_mode(0o600))?;
+        // This fails in a folder that a Mac shares with a container. The server checks each connection's user anyway.
+        if let Err(error) = fs::set_permissions(&self.path, fs::Permissions::from_mode(0o600)) {
+            tracing::debug!(target: "ombak::control::socket_path", %error, "cannot set the mode of the control socket");
+        }
         Ok(listener)
     }
 }

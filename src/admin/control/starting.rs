@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -77,8 +77,7 @@ impl TemporarySocket {
         if has_socket && matches!(connect(data_dir).await, Err(ControlError::NoServer { .. })) {
             fs::remove_file(path.get())?;
         }
-        let listener = UnixListener::bind(path.get())?;
-        fs::set_permissions(path.get(), fs::Permissions::from_mode(0o600))?;
+        let listener = path.bind_new()?;
         Ok(Self { listener, inode: path.get().symlink_metadata()?.ino(), path })
     }
 }

@@ -3,3 +3,5 @@
 mod broken_pipes;
 mod lifecycle;
 mod open_files;
+#[cfg(target_os = "linux")]
+mod socket_files;
