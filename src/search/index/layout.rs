@@ -29,7 +29,7 @@ pub(super) const VALUES: Field = Field::from_field_id(5);
 const SIZE: Field = Field::from_field_id(6);
 /// The length of each text field, as `lengths` describes.
 pub(super) const LENGTHS: Field = Field::from_field_id(7);
-/// When the object expires, in microseconds since 1970. A change of the bucket's TTL reindexes the bucket.
+/// When the object expires, in microseconds since 1970. A change of the bucket's expiry reindexes the bucket.
 const EXPIRY: Field = Field::from_field_id(8);
 
 pub(super) const NAME_COLUMN: &str = "name";

@@ -7,11 +7,16 @@ use super::error::IndexError;
 use super::files::{Index, View};
 use super::meter::Meter;
 use super::{layout, terms};
-use crate::search::solr::query::{Parser, SUGGESTED_NAME_BYTES_MAX, Target, Warning};
+use crate::search::solr::query::{Parser, SUGGESTED_NAME_BYTES_MAX, Target, Usage, Warning};
 use crate::search::solr::request::{Dialect, Request};
+use crate::search::solr::value::Scalar;
 
 /// Limits the time and memory for suggestions. Applies to text fields and other fields separately.
 const NAME_LOOKUPS_MAX: usize = 1024;
+
+/// How many values of a sort field are examined in each segment.
+const SAMPLE_TERMS: usize = 32;
+const SAMPLE_TERM_BYTES: usize = 64;
 
 impl Index {
     /// Returns warnings about probable mistakes in a request, if its dialect has warnings.
@@ -23,6 +28,13 @@ impl Index {
         let (mut review, mut indexed) = (Parser::new(schema, request).review()?, BTreeSet::new());
         for (name, usage) in mem::take(&mut review.fields) {
             meter.check()?;
+            if usage == Usage::Sorted
+                && let Ok(target) = Target::named(schema, &name)
+                && target.scalar == Scalar::Str
+                && let Some(warning) = Warning::string_sort(&name, &first_values(view, &target)?)
+            {
+                review.warn(warning);
+            }
             if review.is_full() || Target::named(schema, &name).map_or(Ok(false), |target| has_terms(view, &target))? {
                 continue;
             }
@@ -45,6 +57,21 @@ fn has_terms(view: &View, target: &Target) -> Result<bool, IndexError> {
         }
     }
     Ok(false)
+}
+
+/// The beginnings of the first non-empty values of a field. Digits sort before letters.
+fn first_values(view: &View, target: &Target) -> Result<Vec<String>, IndexError> {
+    let (range, mut values) = (terms::with_prefix(&target.name, ""), Vec::new());
+    for segment in &view.segments {
+        let index = segment.reader.inverted_index(layout::field_of(target))?;
+        let mut stream = index.terms().range().gt(&range.start).lt(&range.end).into_stream()?;
+        for _ in 0..SAMPLE_TERMS {
+            let Some((term, _)) = stream.next() else { break };
+            let value = &term[range.start.len()..];
+            values.push(String::from_utf8_lossy(&value[..value.len().min(SAMPLE_TERM_BYTES)]).into_owned());
+        }
+    }
+    Ok(values)
 }
 
 /// Reads only the first term of each field, so the cost does not depend on the number of documents.

@@ -34,11 +34,12 @@ pub(super) struct Lexer<'a> {
     from_token: &'a str,
     rest: &'a str,
     pub(super) token: Token<'a>,
+    pub(super) previous: Token<'a>,
 }
 
 impl<'a> Lexer<'a> {
     pub(super) fn new(query: &'a str) -> Result<Self, QueryError> {
-        let mut lexer = Self { query, from_token: query, rest: query, token: Token::End };
+        let mut lexer = Self { query, from_token: query, rest: query, token: Token::End, previous: Token::End };
         lexer.advance()?;
         Ok(lexer)
     }
@@ -48,7 +49,17 @@ impl<'a> Lexer<'a> {
         self.skip_blanks();
         self.from_token = self.rest;
         let next = self.read()?;
-        Ok(std::mem::replace(&mut self.token, next))
+        self.previous = std::mem::replace(&mut self.token, next);
+        Ok(self.previous)
+    }
+
+    /// Whether the current token is a star that is not the start of `*:*`.
+    pub(super) fn is_at_lone_star(&self) -> bool {
+        self.token == Token::Wildcard("*") && !self.rest.trim_start_matches(BLANKS).starts_with(':')
+    }
+
+    pub(super) fn follows_blank(&self) -> bool {
+        self.query[..self.query.len() - self.from_token.len()].ends_with(BLANKS)
     }
 
     pub(super) fn error(&self, reason: impl Display) -> QueryError {

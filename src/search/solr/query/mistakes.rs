@@ -56,17 +56,88 @@ impl Warning {
             Bound::Included(text) | Bound::Excluded(text) => Some(text),
             Bound::Unbounded => None,
         });
-        let is_number =
-            |text: &str| text.parse().is_ok_and(f64::is_finite) && !matches!(text.as_bytes(), [b'0', b'0'..=b'9', ..]);
-        (is_number(bounds.next()?) && bounds.all(is_number)).then(|| {
-            let message = format!(
-                "the field '{}' contains strings, so 100 sorts between 10 and 30: to compare numbers, give the field \
-                 a numeric type in the schema",
-                excerpt(field)
-            );
-            Self { code: "string_range", message }
-        })
+        let is_number = |text: &str| is_number(text) && !is_zero_padded(text);
+        (is_number(bounds.next()?) && bounds.all(is_number)).then(|| Self::numbers_as_text("string_range", field))
     }
+
+    /// For a sort by a string field, if most of a sample of its values are numbers without padding.
+    pub(crate) fn string_sort(field: &str, sample: &[String]) -> Option<Self> {
+        let mut numbers = sample.iter().filter(|value| is_number(value));
+        let are_most = numbers.clone().count() * 2 > sample.len();
+        (are_most && !numbers.any(|number| is_zero_padded(number))).then(|| Self::numbers_as_text("string_sort", field))
+    }
+
+    fn numbers_as_text(code: &'static str, field: &str) -> Self {
+        let message = format!(
+            "the field '{}' contains strings, so 100 sorts between 10 and 30: to compare numbers, give the field a \
+             numeric type in the schema",
+            excerpt(field)
+        );
+        Self { code, message }
+    }
+
+    /// For `NOW` or date arithmetic on a string field.
+    pub(super) fn string_date(field: &str, token: Token<'_>) -> Option<Self> {
+        let text = match token {
+            Token::Range(lower, upper) => [lower, upper].into_iter().find_map(|bound| match bound {
+                Bound::Included(text) | Bound::Excluded(text) if is_date_arithmetic(&text.to_ascii_uppercase()) => {
+                    Some(text)
+                }
+                _ => None,
+            })?,
+            // Outside a range, NOW alone may be an ordinary word.
+            Token::Word(text) | Token::Quoted(text) if text != "NOW" && is_date_arithmetic(text) => text,
+            _ => return None,
+        };
+        let message = format!(
+            "the field '{}' contains strings, so '{}' is compared as text: NOW and date arithmetic need a date field \
+             in the schema. Otherwise, write the time in the same format as the stored values",
+            excerpt(field),
+            excerpt(text)
+        );
+        Some(Self { code: "string_date", message })
+    }
+
+    pub(super) fn lone_star() -> Self {
+        let message = r"a * after a blank is a separate clause that matches everything: write a prefix as Ann\ *";
+        Self { code: "lone_star", message: message.into() }
+    }
+}
+
+fn is_number(text: &str) -> bool {
+    text.parse().is_ok_and(f64::is_finite)
+}
+
+fn is_zero_padded(number: &str) -> bool {
+    matches!(number.as_bytes(), [b'0', b'0'..=b'9', ..])
+}
+
+fn is_date_arithmetic(text: &str) -> bool {
+    let after_date = || text.split_once('Z').filter(|(date, _)| date.contains(':')).map(|(_, steps)| steps);
+    let steps = text.strip_prefix("NOW").or_else(after_date);
+    text == "NOW" || steps.is_some_and(|steps| steps.trim_start_matches('\\').starts_with(['+', '-', '/', '(']))
+}
+
+/// The error for a star directly after a phrase, a regular expression or a bracket.
+pub(super) fn attached_star(previous: Token<'_>) -> QueryError {
+    let prefix = match previous {
+        Token::Quoted(text) => text.to_owned(),
+        Token::Regex(text) => format!("/{text}/"),
+        _ => "two words".to_owned(),
+    };
+    let (mut escaped, mut is_escaped) = (String::new(), false);
+    for character in prefix.chars() {
+        if !is_escaped && " +-!():^[]{}~*?/\"".contains(character) {
+            escaped.push('\\');
+        }
+        is_escaped = !is_escaped && character == '\\';
+        escaped.push(character);
+    }
+    QueryError(format!(
+        "a * after a phrase, a regular expression or a bracket would match everything: to search for a prefix, escape \
+         its special characters, as in FIELD:{}*",
+        excerpt(escaped)
+    ))
 }
 
 /// The operators in one list of clauses.

@@ -10,5 +10,5 @@ mod tree;
 
 pub(crate) use self::mistakes::Warning;
 pub(crate) use self::parser::Parser;
-pub(crate) use self::review::SUGGESTED_NAME_BYTES_MAX;
+pub(crate) use self::review::{SUGGESTED_NAME_BYTES_MAX, Usage};
 pub(crate) use self::tree::{Condition, Occur, Query, Slot, Target};

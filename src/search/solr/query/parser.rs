@@ -95,6 +95,17 @@ impl<'a> Parser<'a> {
             }
             let mark = if matches!(lexer.token, Token::Plus | Token::Not) { Some(lexer.advance()?) } else { None };
             operators.add(conjunction, mark, self.unmarked == Occur::Required);
+            if !is_first
+                && conjunction.is_none()
+                && mark.is_none()
+                && self.request.dialect == Dialect::Checked
+                && lexer.is_at_lone_star()
+            {
+                if !lexer.follows_blank() {
+                    return Err(mistakes::attached_star(lexer.previous));
+                }
+                self.warn(|| Some(Warning::lone_star()));
+            }
             let occur = match mark {
                 Some(Token::Not) => Occur::Forbidden,
                 Some(_) => joined.unwrap_or(Occur::Required),
@@ -192,7 +203,9 @@ impl<'a> Parser<'a> {
             match (field.scalar(), is_pattern(token, distance.is_some())) {
                 (Scalar::Bool, true) => return Err(mistakes::not_boolean(name, "a pattern or fuzzy term")),
                 (scalar, true) if scalar.is_numeric() => review.warn(Warning::numeric_pattern(name)),
-                (Scalar::Str, false) if field.is_indexed => self.warn(|| Warning::string_range(name, token)),
+                (Scalar::Str, false) if field.is_indexed => {
+                    self.warn(|| Warning::string_range(name, token).or_else(|| Warning::string_date(name, token)))
+                }
                 _ => {}
             }
         }

@@ -53,7 +53,7 @@ impl Review {
         self.warnings.len() == WARNINGS_MAX
     }
 
-    pub(super) fn warn(&mut self, warning: Warning) {
+    pub(crate) fn warn(&mut self, warning: Warning) {
         if !self.is_full() && !self.warnings.contains(&warning) {
             self.warnings.push(warning);
         }

@@ -59,6 +59,9 @@ fn errors_show_the_correct_form() {
         ("score_counter!=-5", "write -score_counter:\\-5"),
         ("score_counter:-5", "as in score_counter:\\-5"),
         ("score_counter:[1 to 5]", "write TO in uppercase"),
+        ("name_register:\"Ann L\"*", r"FIELD:Ann\ L*"),
+        ("name_register:/docs/*", r"FIELD:\/docs\/*"),
+        ("name_register:(Ann Bo)*", "would match everything"),
         ("name_register=Cy", "write name_register:Cy"),
         ("ok_flag:on and name_register:Cy", "for 'and': write the operator in uppercase, as AND"),
         ("&sort=name+asc", "'name' is not indexed: did you mean 'name_register'?"),
@@ -115,6 +118,11 @@ fn only_misleading_syntax_gets_a_warning() {
         ("name_register:'Ann'", Some("literal_operator")),
         ("name_register:=Ann", Some("literal_operator")),
         ("name_register:>A", Some("literal_operator")),
+        ("name_register:[* TO NOW]", Some("string_date")),
+        ("name_register:[now-1d TO *]", Some("string_date")),
+        ("name_register:[2030-01-01T00:00:00Z+1DAY TO *]", Some("string_date")),
+        ("name_register:Ann *", Some("lone_star")),
+        ("* NOW [NOWAK TO 2030-01-01T00:00:00Z] *:*", None),
         ("+a OR b", Some("mixed_operators")),
         ("+a +(b OR c) d", None),
         ("[010 TO 030] [1 TO Z] [* TO *] score_counter:[1 TO 5] name_register:(O'Neil \">A\")", None),
@@ -178,4 +186,22 @@ fn indexing_problems_are_counted_and_listed_until_they_are_fixed() {
     }
     let fixed = server.ombak(&["search", "query", "i", "photo_register:none", "--consistent", "--limit", "0"]);
     assert_eq!([text(&fixed.stdout), text(&fixed.stderr)], ["2\n", ""]);
+}
+
+#[test]
+fn sorting_numbers_in_a_register_gets_a_warning() {
+    let server = start();
+    for (name, score) in [("Ann", 9), ("Bo", 25), ("Cy", 100)] {
+        let fields = json!({ "score_register": score, "padded_register": format!("{score:03}") });
+        Client::of(&server).write("POST", &key("maps", name), json!({ "update": fields }));
+    }
+    for (field, code) in [
+        ("score_register", Some("string_sort")),
+        ("padded_register", None),
+        ("name_register", None),
+        ("score_counter", None),
+    ] {
+        let page = search(&server, &format!("&consistent=true&sort={field}+desc"));
+        assert_eq!((page["total"].as_u64(), page["warnings"][0]["code"].as_str()), (Some(3), code), "{field}");
+    }
 }
