@@ -6,10 +6,11 @@
 #   CASES   workloads of `ombak bench`; a number after a colon is that of the members (default: get put counter map fetch-map fetch-map:200)
 #           `map-plain` and `map-keyed` are the same updates of maps through `ombak pbc call`, without and with idempotency keys
 #           `map-conditional` is `map-plain` with a condition on the counter
+#           `map+register` and `fetch-map+register` give each map a register with a time. With `+deadline`, expire_at_field names it
 #   PIPELINE   requests in flight, for the workloads of `ombak bench` (default: 1)
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-[ $# -gt 0 ] || { sed -n 2,9p "$0" >&2; exit 2; }
+[ $# -gt 0 ] || { sed -n 2,10p "$0" >&2; exit 2; }
 # shellcheck source=../tests/support/server.sh
 . "$root/tests/support/server.sh"
 need_program
@@ -33,8 +34,20 @@ updates() { # WORKLOAD FIRST LAST
     done | "$client" pbc call --host "127.0.0.1:$PORT" - >/dev/null
 }
 
+add_times() { # register|deadline
+    local bucket=http://127.0.0.1:$HTTP_PORT/types/maps/buckets/bench key field=
+    [ "$1" = register ] || field=', "expire_at_field": "expires_register"'
+    curl -fsS -X PUT "$bucket/props" -H 'Content-Type: application/json' -d '{"props": {"allow_mult": true'"$field"'}}'
+    "$client" keys maps/bench --host "127.0.0.1:$PORT" | while read -r key; do
+        echo "DtUpdateReq type: 'maps' bucket: 'bench' key: '$key' op { map_op {" \
+            "updates { field { name: 'expires' type: REGISTER } register_op: '2999-01-01T00:00:00Z' } } }"
+    done | "$client" pbc call --host "127.0.0.1:$PORT" - >/dev/null
+}
+
 # Prints the number of instructions per request.
 measure() { # DIR WORKLOAD [MEMBERS]
+    local variant=
+    [[ $2 != *+* ]] || { variant=${2#*+}; set -- "$1" "${2%+*}" "${3:-}"; }
     local counts requests keys=1000 reads=$2
     [ -z "${3:-}" ] || keys=$((10000 / $3 + 1))
     local bench=("$client" bench --host "127.0.0.1:$PORT" --connections 1 --pipeline "${PIPELINE:-1}" --keys "$keys" ${3:+--members "$3"} --warm-up-ms 0 --json)
@@ -47,6 +60,7 @@ measure() { # DIR WORKLOAD [MEMBERS]
         updates "$2" 2001 $((2000 + requests))
     else
         "${bench[@]}" "$reads" --seconds 1 >"$work/bench"
+        [ -z "$variant" ] || add_times "$variant" || exit
         "${bench[@]}" "$2" --filled --seconds 3 >"$work/bench"
         callgrind_control --dump=before "$SERVER_PID" >/dev/null 2>&1
         "${bench[@]}" "$2" --filled --seconds "$seconds" >"$work/bench"

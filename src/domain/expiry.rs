@@ -1,7 +1,7 @@
-//! The age of an object, and when it has expired (`docs/coding/expiry.md`).
+//! When an object expires: at its own deadline, or when its age exceeds the TTL (`docs/coding/expiry.md`).
 //!
 //! The age needs no rows of its own. It follows from the cells that
-//! [`Selection::values`](super::selection::Selection::values) selects:
+//! [`Selection::values`] selects:
 //!
 //! - A plain value was written at its `modified`, whatever its dot is.
 //! - A data type was written at the latest time among the dots of its root's presence. So an import keeps an age if it
@@ -10,31 +10,205 @@
 
 use std::time::Duration;
 
-use super::cell::Path;
-use super::dot::Time;
+use bytes::Bytes;
+
+use super::cell::{Cell, CellKey, Element, FieldKind, FieldName, Path, Payload};
+use super::content::Content;
+use super::datatype::{FieldOperation, Operation};
+use super::deadline::{self, InvalidDeadline};
 use super::floor::{Floor, FloorTarget};
-use super::selection::LiveCells;
+use super::props::{BucketProps, REGISTER_SUFFIX};
+use super::selection::{LiveCells, Selection};
 
-/// The time of an object's last write, since 1970. A delete is a write too. `None` if there is no object.
-pub(crate) fn last_write(values: &LiveCells) -> Option<Duration> {
-    let updates = values.all().iter().filter(|cell| cell.key.is_root_presence());
-    let updated = updates.map(|cell| Duration::from_micros(cell.dot.time.0));
-    values.siblings().map(|(_, content)| content.modified).chain(updated).max()
+/// Riak's HTTP API stores user metadata under the name of its header.
+const METADATA_PREFIX: &[u8] = b"x-riak-meta-";
+
+/// How the objects of a bucket expire. All times count from 1970.
+#[derive(Clone, Debug)]
+pub(crate) struct Expiry {
+    pub(crate) ttl: Option<Duration>,
+    field: Option<DeadlineField>,
 }
 
-/// Whether there is an object, and its last write is more than `age_max` before `now`.
-pub(crate) fn has_expired(values: &LiveCells, age_max: Duration, now: Duration) -> bool {
-    last_write(values).is_some_and(|written| !is_alive(Some(written), age_max, now))
+#[derive(Clone, Debug)]
+enum DeadlineField {
+    Register(CellKey),
+    Metadata(Bytes),
 }
 
-/// The last moment at which an object has not expired. `None` if there is no object, or that moment is out of range.
-pub(crate) fn expires_at(values: &LiveCells, age_max: Duration) -> Option<Time> {
-    last_write(values)?.checked_add(age_max)?.as_micros().try_into().ok().map(Time)
+/// A plain value, or the data type of an object.
+#[derive(Clone, Copy)]
+pub(crate) struct Version {
+    pub(crate) written: Duration,
+    pub(crate) deadline: Option<Duration>,
+    pub(crate) is_tombstone: bool,
 }
 
-/// Whether there is an object with this last write, and it has not expired.
-pub(crate) fn is_alive(last_write: Option<Duration>, age_max: Duration, now: Duration) -> bool {
-    last_write.is_some_and(|written| now.saturating_sub(written) <= age_max)
+/// The times of an object that exists or has a tombstone.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Lifetime {
+    /// The last write. A delete is a write too.
+    pub(crate) written: Duration,
+    /// The last moment at which the object is alive. `None` if it never expires.
+    pub(crate) end: Option<Duration>,
+}
+
+impl Lifetime {
+    pub(crate) fn is_alive(self, now: Duration) -> bool {
+        self.end.is_none_or(|end| now <= end)
+    }
+
+    /// The time after which no write can start that renews the object. A client may store a deadline that has already
+    /// passed, but other servers treat the object as alive until that write.
+    pub(crate) fn renewable_until(self) -> Option<Duration> {
+        self.end.map(|end| end.max(self.written))
+    }
+}
+
+impl Expiry {
+    #[inline]
+    pub(crate) fn of(props: &BucketProps, ttl_default: Duration) -> Self {
+        let ttl = Some(props.expire_after().unwrap_or(ttl_default)).filter(|ttl| !ttl.is_zero());
+        Self { ttl, field: props.deadline_field().map(|name| DeadlineField::new(&name, props.datatype.is_some())) }
+    }
+
+    /// Lets nothing expire.
+    pub(crate) fn off() -> Self {
+        Self { ttl: None, field: None }
+    }
+
+    pub(crate) fn is_on(&self) -> bool {
+        self.ttl.is_some() || self.has_deadlines()
+    }
+
+    pub(crate) fn has_deadlines(&self) -> bool {
+        self.field.is_some()
+    }
+
+    /// The key of the register that holds the deadline of a map.
+    pub(crate) fn register(&self) -> Option<&CellKey> {
+        if let Some(DeadlineField::Register(key)) = &self.field { Some(key) } else { None }
+    }
+
+    /// The cells that decide when an object expires.
+    pub(crate) fn selections(&self) -> Vec<Selection> {
+        Selection::values_and(self.register())
+    }
+
+    /// The lifetime of an object without a deadline.
+    pub(crate) fn by_ttl(&self, written: Duration) -> Lifetime {
+        Lifetime { written, end: self.ttl.and_then(|ttl| written.checked_add(ttl)) }
+    }
+
+    /// `cells` must include [`Self::selections`]. Returns `None` if there is no object.
+    pub(crate) fn lifetime(&self, cells: &LiveCells) -> Option<Lifetime> {
+        let updates = cells.all().iter().take_while(|cell| cell.key.is_root_presence());
+        let data_type = updates.map(|cell| cell.dot.time).max().map(|time| Version {
+            written: Duration::from_micros(time.0),
+            deadline: self.map_deadline(cells.all()),
+            is_tombstone: false,
+        });
+        self.lifetime_of(cells.siblings().map(|(_, content)| self.version(content)).chain(data_type))
+    }
+
+    /// The versions of an object expire together, when the last one would.
+    pub(crate) fn lifetime_of(&self, versions: impl Iterator<Item = Version>) -> Option<Lifetime> {
+        let (mut written, mut deadline, mut ttl_start, mut lacks_deadline) = (None, None, Duration::ZERO, false);
+        for version in versions {
+            written = written.max(Some(version.written));
+            if version.deadline.is_some() {
+                deadline = deadline.max(version.deadline);
+            } else {
+                ttl_start = ttl_start.max(version.written);
+                // A tombstone cannot have a deadline, and must not keep its siblings alive.
+                lacks_deadline |= !version.is_tombstone;
+            }
+        }
+        let end = match deadline {
+            Some(_) if !lacks_deadline => deadline,
+            _ => self.by_ttl(ttl_start).end.map(|end| end.max(deadline.unwrap_or_default())),
+        };
+        Some(Lifetime { written: written?, end })
+    }
+
+    /// The last moment at which the object is alive. `None` if it never expires or does not exist.
+    #[inline]
+    pub(crate) fn end(&self, cells: &LiveCells) -> Option<Duration> {
+        if self.is_on() { self.lifetime(cells)?.end } else { None }
+    }
+
+    /// Like [`Self::end`], for an object that is not stored yet. If `written` is zero, the TTL starts with the import.
+    pub(crate) fn end_of_import(&self, versions: impl Iterator<Item = Version>) -> Option<Duration> {
+        let dated = |it: Version| if it.written.is_zero() { Version { written: Duration::MAX, ..it } } else { it };
+        self.lifetime_of(versions.map(dated))?.end
+    }
+
+    pub(crate) fn version(&self, content: &Content) -> Version {
+        let deadline = self.metadata_values(content).filter_map(readable).max().filter(|_| !content.deleted);
+        Version { written: content.modified, deadline, is_tombstone: content.deleted }
+    }
+
+    /// The deadline of the map that these cells belong to.
+    pub(crate) fn map_deadline(&self, cells: &[Cell]) -> Option<Duration> {
+        let key = self.register()?;
+        let assignments = cells.iter().filter_map(|cell| match &cell.payload {
+            Payload::Register(register) if cell.key.is_same(key) => Some(register),
+            _ => None,
+        });
+        readable(assignments.max()?.value.as_ref()?)
+    }
+
+    /// Checks the deadlines that an operation assigns, and returns the last one.
+    pub(crate) fn check_operation(&self, operation: &Operation) -> Result<Option<Duration>, InvalidDeadline> {
+        let field = self.register().and_then(|key| key.path.fields().first());
+        let (Some(field), Operation::Map(map)) = (field, operation) else { return Ok(None) };
+        map.updates.iter().try_fold(None, |last, update| match &update.operation {
+            FieldOperation::Register(value) if update.name == field.name => {
+                deadline::parse(value.as_deref().unwrap_or_default())
+            }
+            _ => Ok(last),
+        })
+    }
+
+    /// Checks the deadline in the metadata of a new plain value.
+    pub(crate) fn check_content(&self, content: &Content) -> Result<(), InvalidDeadline> {
+        self.metadata_values(content).try_for_each(|value| deadline::parse(value).map(drop))
+    }
+
+    fn metadata_values<'a>(&'a self, content: &'a Content) -> impl Iterator<Item = &'a Bytes> {
+        let (wanted, entries): (&[u8], &[_]) = match &self.field {
+            Some(DeadlineField::Metadata(name)) => (name, &content.user_metadata),
+            _ => (&[], &[]),
+        };
+        entries
+            .iter()
+            .filter(move |(name, _)| without_prefix(name).eq_ignore_ascii_case(wanted))
+            .map(|(_, value)| value)
+    }
+}
+
+impl DeadlineField {
+    fn new(name: &[u8], is_map: bool) -> Self {
+        match name.strip_suffix(REGISTER_SUFFIX).filter(|_| is_map) {
+            Some(name) => {
+                let field = FieldName { name: Bytes::copy_from_slice(name), kind: FieldKind::Register };
+                Self::Register(CellKey { path: Path::root().child(field), element: Element::Register })
+            }
+            None => Self::Metadata(Bytes::copy_from_slice(without_prefix(name))),
+        }
+    }
+}
+
+/// A stored value that cannot be parsed is no deadline.
+fn readable(value: &Bytes) -> Option<Duration> {
+    deadline::parse(value).ok().flatten()
+}
+
+fn without_prefix(name: &[u8]) -> &[u8] {
+    match name.split_at_checked(METADATA_PREFIX.len()) {
+        Some((prefix, rest)) if prefix.eq_ignore_ascii_case(METADATA_PREFIX) => rest,
+        _ => name,
+    }
 }
 
 /// The floors that remove all of an object, and nothing that is written later.

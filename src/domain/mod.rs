@@ -9,6 +9,7 @@ pub mod cell;
 pub mod content;
 pub mod context;
 pub mod datatype;
+pub(crate) mod deadline;
 pub mod delta;
 pub mod dot;
 pub(crate) mod expiry;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::datatype::condition::FailedCondition;
+use super::datatype::dotted::DottedName;
 
 /// What conditions are held against. Times count from 1970.
 #[derive(Clone, Debug, Default)]
@@ -36,6 +37,8 @@ pub(crate) enum Unmet {
     Changed,
     /// A condition on the value of a data type.
     Condition(FailedCondition),
+    /// The update names a nested field with a dot.
+    DottedName(DottedName),
     /// `if_none_match`.
     Matches(Version),
     /// `if_modified_since`.

@@ -32,13 +32,6 @@ pub(crate) struct Replacement {
 }
 
 impl Replacement {
-    /// The time from which the object's TTL counts. `None` if that is the time of the import.
-    pub(crate) fn last_modified(&self) -> Option<Duration> {
-        let of_siblings = self.siblings.iter().map(|content| Some(content.modified).filter(|time| !time.is_zero()));
-        let mut times = of_siblings.chain(self.operation.as_ref().map(|_| self.updated));
-        times.try_fold(Duration::ZERO, |latest, time| Some(latest.max(time?)))
-    }
-
     /// Makes the object count as written at the time of the import.
     pub(crate) fn clear_times(&mut self) {
         self.updated = None;

@@ -91,6 +91,16 @@ impl Selection {
 
     /// The selections for the plain values of an object, and for whether it has data type content.
     pub fn values() -> Vec<Self> {
-        vec![Self::Siblings, Self::Key(CellKey { path: Path::root(), element: Element::Presence })]
+        Self::values_and(None)
+    }
+
+    /// [`Self::values`], followed by one more key if there is one.
+    #[inline]
+    pub(crate) fn values_and(key: Option<&CellKey>) -> Vec<Self> {
+        let root = Self::Key(CellKey { path: Path::root(), element: Element::Presence });
+        match key {
+            None => vec![Self::Siblings, root],
+            Some(key) => vec![Self::Siblings, root, Self::Key(key.clone())],
+        }
     }
 }

@@ -245,17 +245,24 @@ impl ChangeFeed {
         let inner = &self.engine.inner;
         let (history, retention) =
             self.engine.feed_of(&self.bucket).ok_or(FeedError::Gone("the bucket's change feed is now disabled"))?;
-        let age_max_ms = inner.age_max_in(&self.bucket).map_or(u64::MAX, |age| age.as_millis() as u64);
+        let props = inner.buckets.props(&self.bucket).ok_or(EngineError::NoSuchType)?;
+        let age_max_ms = self.engine.age_max(&props).map_or(u64::MAX, |age| age.as_millis() as u64);
+        // Changing the deadline field can bring expired objects back, unless nothing could expire before.
+        let had_no_expiry = self.token.history == history && self.token.age_max_ms == u64::MAX;
+        let history = props.deadline_field().map_or(history, |field| xxh3_64_with_seed(&field, history));
+        if had_no_expiry {
+            self.token.history = history;
+        }
         if history != self.token.history && self.engine.datacenters().is_some() {
             return Err(FeedError::Gone(
                 "the token is from another bucket or datacenter, or was invalidated when the datacenters were \
-                 resynchronized, the store was restored or the feed was disabled",
+                 resynchronized, the store was restored, expire_at_field was changed or the feed was disabled",
             ));
         }
         if history != self.token.history {
             return Err(FeedError::Gone(
                 "the token is from another bucket or store, or was invalidated when the store was restored or \
-                 repaired or the feed was disabled",
+                 repaired, expire_at_field was changed or the feed was disabled",
             ));
         }
         if self.engine.is_replaced() {

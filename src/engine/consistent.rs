@@ -39,8 +39,8 @@ impl Engine {
             return Ok(false);
         }
         self.inner.consult_datacenters(name).await?;
-        let seen = self.inner.store.inspect(name, self.inner.majority_of(props), receipt).await?.values;
-        Ok(condition.check(context, &self.inner.unexpired(props, seen).cells, props).is_err())
+        let seen = self.inner.inspect_unexpired(name, props, receipt).await?.0.values;
+        Ok(condition.check(context, &seen.cells, props).is_err())
     }
 }
 

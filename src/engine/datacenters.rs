@@ -19,7 +19,7 @@ impl Inner {
     /// See [`OtherDatacenters::consult`]. This does nothing if there are no such datacenters.
     pub(super) async fn consult_datacenters(&self, name: &ObjectName) -> Result<(), StoreError> {
         let Some(datacenters) = self.store.abilities().datacenters else { return Ok(()) };
-        datacenters.consult(name).await
+        datacenters.consult(name, self.expiry_in(&name.bucket).register()).await
     }
 
     /// A number that changes whenever objects may have changed without feed entries.

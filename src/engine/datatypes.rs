@@ -107,10 +107,11 @@ impl Engine {
         options.check(&bucket.props)?;
         let level = options.level(&self.inner, &bucket.props).at_least_majority();
         let demand = self.inner.demand(level, nonzero(options.timeout));
-        let content = self.inner.open_whole(name, demand, receipt).await;
+        let expiry = self.inner.expiry(&bucket.props);
+        let content = self.inner.open_expiring(name, &expiry, demand, receipt).await;
         let content = content.map_err(|error| options.failure(&bucket.props, error))?;
         options.check_confirmed(&bucket.props, &content.values)?;
-        if !object::exists(&content.values) || self.inner.has_expired(&bucket.props, &content.values) {
+        if !object::exists(&content.values) || self.inner.has_expired(&expiry, &content.values) {
             // What an earlier release has stored in a consistent bucket can still be read.
             return if bucket.props.is_consistent() { Err(EngineError::NoDataType) } else { Ok(Fetched::NotFound) };
         }

@@ -5,12 +5,13 @@ use thiserror::Error;
 use crate::domain::context::ContextError;
 use crate::domain::datatype::limits::LimitError;
 use crate::domain::datatype::{DataType, UpdateError};
+use crate::domain::deadline::InvalidDeadline;
 use crate::domain::index::IndexError;
 use crate::domain::object::ObjectError;
 use crate::domain::props::{Hook, PropsError};
 use crate::domain::quorum::QuorumError;
 use crate::support::budget::NoMemory;
-use crate::support::receipt::StoreError;
+use crate::support::receipt::{Cause, DeadlineMistake, StoreError};
 use crate::support::telemetry::request::Severity;
 
 /// Why an operation failed. Nothing of it was applied, unless the store failed while it was writing.
@@ -100,6 +101,17 @@ pub enum EngineError {
 impl From<NoMemory> for EngineError {
     fn from(error: NoMemory) -> Self {
         Self::Store(error.into())
+    }
+}
+
+impl From<InvalidDeadline> for EngineError {
+    fn from(error: InvalidDeadline) -> Self {
+        let mistake = match error {
+            InvalidDeadline::Milliseconds => DeadlineMistake::Milliseconds,
+            InvalidDeadline::Duration => DeadlineMistake::Duration,
+            InvalidDeadline::Other => DeadlineMistake::Other,
+        };
+        Self::Store(Cause::InvalidDeadline(mistake).error())
     }
 }
 

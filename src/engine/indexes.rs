@@ -118,7 +118,7 @@ impl Postings {
     /// are wanted if few of them may be left.
     async fn read_matches(&mut self, receipt: &mut Receipt) -> Result<Vec<Posting>, StoreError> {
         let (inner, IndexQuery { bucket, range, after, pattern, .. }) = (&self.engine.inner, &self.query);
-        let expires = inner.age_max_in(bucket).is_some();
+        let expires = inner.expiry_in(bucket).is_on();
         let wanted = if expires { self.wanted.max(AGES_TOGETHER) } else { self.wanted };
         let limit = if pattern.is_some() { self.page_max } else { self.page_max.min(wanted) };
         let (mut page, mut times) = match inner.store.abilities().ages.filter(|_| expires) {

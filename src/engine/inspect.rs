@@ -305,10 +305,10 @@ impl Engine {
     /// # Errors
     /// When there is no such object, or the store fails.
     pub async fn causal_state(&self, name: &ObjectName, receipt: &mut Receipt) -> Result<CausalState, InspectError> {
-        let ObjectState { values: Seen { cells, context }, layout, floors } =
-            self.inner.store.inspect(name, self.demand_of_part(name)?, receipt).await?;
         let props = self.inner.buckets.props(&name.bucket).ok_or(EngineError::NoSuchType)?;
-        if cells.all().is_empty() || self.inner.has_expired(&props, &cells) {
+        let ObjectState { values: Seen { cells, context }, layout, floors } =
+            self.inner.inspect_unexpired(name, &props, receipt).await?.0;
+        if cells.all().is_empty() {
             return Err(InspectError::NotFound);
         }
         let sibling = |(dot, content): (Dot, &Content)| SiblingState {
@@ -352,9 +352,8 @@ impl Engine {
                 Kind::Field(last.kind)
             }
         };
-        if let Some(age_max) = self.inner.age_max_in(&name.bucket)
-            && !self.inner.is_younger(name, age_max, receipt).await?
-        {
+        let expiry = self.inner.expiry_in(&name.bucket);
+        if expiry.is_on() && !self.inner.is_alive(name, &expiry, receipt).await? {
             return Err(InspectError::NotFound);
         }
         // Every update writes the presence of all fields on its path. So it is enough to look at the last field.

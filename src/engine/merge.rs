@@ -34,7 +34,8 @@ impl Engine {
         let props = inner.buckets.props(&name.bucket).ok_or(EngineError::NoSuchType)?;
         let demand = inner.majority_of(&props);
         let _permit = inner.permit(name, &props, brought_bytes, demand).await?;
-        if inner.age_max(&props).is_some() && inner.has_expired(&props, &values_among(&cells)) {
+        let expiry = inner.expiry(&props);
+        if expiry.is_on() && inner.has_expired(&expiry, &selected(&cells, &expiry.selections())) {
             cells.clear();
         }
         let resolve = |_| {
@@ -47,9 +48,8 @@ impl Engine {
     }
 }
 
-/// The cells that tell the age of a state. They may have several of one actor at a key.
-fn values_among(cells: &[Cell]) -> LiveCells {
-    let selections = Selection::values();
+/// The selected cells of a state. The state may have several of one actor at a key.
+fn selected(cells: &[Cell], selections: &[Selection]) -> LiveCells {
     let is_value = |cell: &&Cell| selections.iter().any(|selection| selection.takes(&cell.key));
     let mut values: Vec<_> = cells.iter().filter(is_value).cloned().collect();
     // The first one is kept.

@@ -89,7 +89,7 @@ pub(crate) use self::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN, Turn, text_ele
 pub use self::listing::Listing;
 pub(crate) use self::load::Loader;
 pub(crate) use self::name_pages::NamesRequest;
-pub(crate) use self::objects::name_to_write;
+pub(crate) use self::objects::{ExpiringView, name_to_write};
 pub use self::objects::{ObjectView, TypedContent, generate_key};
 pub use self::options::{DeleteMode, EngineOptions};
 pub(crate) use self::parts::PageRequest;

@@ -1,5 +1,6 @@
 //! Reads plain objects. [`put`](super::put) and [`delete`](super::delete) write them.
 
+use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,6 +37,22 @@ pub struct ObjectView {
     pub typed: Option<TypedContent>,
     /// The context that says what the client has now seen.
     pub context: CausalContext,
+}
+
+/// An object as a client sees it, and when it expires.
+#[derive(Debug, Default)]
+pub(crate) struct ExpiringView {
+    pub(super) view: ObjectView,
+    /// The time since 1970, or `None` if the object never expires.
+    pub(crate) expires_at: Option<Duration>,
+}
+
+impl Deref for ExpiringView {
+    type Target = ObjectView;
+
+    fn deref(&self) -> &ObjectView {
+        &self.view
+    }
 }
 
 /// Data type content as plain requests see it.
@@ -129,8 +146,10 @@ impl Engine {
         if props.is_consistent() {
             inner.consult_datacenters(name).await?;
         }
-        let seen = inner.read_values(name, demand, receipt).await;
-        let seen = inner.unexpired(&props, seen.map_err(|error| options.failure(&props, error))?);
+        let expiry = inner.expiry(&props);
+        let seen = inner.read_values(name, &expiry, demand, receipt).await;
+        let seen = seen.map_err(|error| options.failure(&props, error))?;
+        let seen = inner.unexpired(expiry.end(&seen.cells), seen);
         options.check_confirmed(&props, &seen.cells)?;
         self.notice_tombstones(name, &seen.cells);
         let view = self.view(name, &props, seen, sink, demand, receipt).await?;
@@ -152,13 +171,25 @@ impl Engine {
         sink: Option<&mut (dyn ValueSink + Send)>,
         receipt: &mut Receipt,
     ) -> Result<ObjectView, EngineError> {
+        Ok(self.look_expiring(name, sink, receipt).await?.view)
+    }
+
+    pub(super) async fn look_expiring(
+        &self,
+        name: &ObjectName,
+        sink: Option<&mut (dyn ValueSink + Send)>,
+        receipt: &mut Receipt,
+    ) -> Result<ExpiringView, EngineError> {
         let props = self.plain_props(&name.bucket)?;
         let demand = self.inner.majority_of(&props);
         if props.is_consistent() {
             self.inner.consult_datacenters(name).await?;
         }
-        let seen = self.inner.read_values(name, demand, receipt).await?;
-        self.view(name, &props, self.inner.unexpired(&props, seen), sink, demand, receipt).await
+        let expiry = self.inner.expiry(&props);
+        let seen = self.inner.read_values(name, &expiry, demand, receipt).await?;
+        let expires_at = expiry.end(&seen.cells);
+        let view = self.view(name, &props, self.inner.unexpired(expires_at, seen), sink, demand, receipt).await?;
+        Ok(ExpiringView { view, expires_at })
     }
 
     /// The properties of a bucket, for requests of plain objects.

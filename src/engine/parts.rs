@@ -4,10 +4,11 @@ use bytes::Bytes;
 
 use super::datatypes::timed_fetch;
 use super::reads::send_value;
-use super::{Engine, EngineError, InspectError, MemberRange, Members, ObjectView, UpdatedObject};
+use super::{Engine, EngineError, ExpiringView, InspectError, MemberRange, Members, UpdatedObject};
 use crate::domain::cell::{CellKey, Element, FieldName, Path};
 use crate::domain::datatype::value::{Folder, Full, ValueBuilder, ValueSink};
 use crate::domain::datatype::{DataType, FieldValue, Value};
+use crate::domain::expiry::Expiry;
 use crate::domain::key::ObjectName;
 use crate::domain::part::{PartContext, Shown, Span, field_after, first_field, is_collection, name_after};
 use crate::domain::props::BucketProps;
@@ -52,7 +53,7 @@ impl Engine {
         name: &ObjectName,
         sink: &mut (dyn ValueSink + Send),
         receipt: &mut Receipt,
-    ) -> Result<ObjectView, EngineError> {
+    ) -> Result<ExpiringView, EngineError> {
         let _counted = tally::begin(self.declared_data_type(name)?.map_or(Operation::Get, timed_fetch));
         self.look_whole(name, sink, receipt).await
     }
@@ -63,7 +64,7 @@ impl Engine {
         name: &ObjectName,
         sink: &mut (dyn ValueSink + Send),
         receipt: &mut Receipt,
-    ) -> Result<Option<ObjectView>, EngineError> {
+    ) -> Result<Option<ExpiringView>, EngineError> {
         receipt.memory = Allowance::small();
         match self.get_whole(name, sink, receipt).await {
             Err(EngineError::Store(error)) if Cause::of(&error) == Some(Cause::NoMemory) => Ok(None),
@@ -78,11 +79,10 @@ impl Engine {
     }
 
     /// Reads an object without its data type. Of large plain values, the view has only the sizes.
-    pub(crate) async fn get_head(&self, name: &ObjectName, receipt: &mut Receipt) -> Result<ObjectView, EngineError> {
+    pub(crate) async fn get_head(&self, name: &ObjectName, receipt: &mut Receipt) -> Result<ExpiringView, EngineError> {
         let props = self.plain_props(&name.bucket)?;
-        let state = self.inner.store.inspect(name, self.inner.majority_of(&props), receipt).await?;
-        let seen = self.inner.unexpired(&props, state.values);
-        Ok(self.view_of(name, &props, &seen.cells, seen.context))
+        let (state, expires_at) = self.inner.inspect_unexpired(name, &props, receipt).await?;
+        Ok(ExpiringView { view: self.view_of(name, &props, &state.values.cells, state.values.context), expires_at })
     }
 
     /// Does the same, but does not count as a request.
@@ -91,48 +91,51 @@ impl Engine {
         name: &ObjectName,
         sink: &mut (dyn ValueSink + Send),
         receipt: &mut Receipt,
-    ) -> Result<ObjectView, EngineError> {
+    ) -> Result<ExpiringView, EngineError> {
         let props = self.plain_props(&name.bucket)?;
         if props.data_type().is_none() {
-            return self.look(name, Some(sink), receipt).await;
+            return self.look_expiring(name, Some(sink), receipt).await;
         }
-        let object = self.inner.open_whole(name, self.inner.majority_of(&props), receipt).await?;
-        self.read_opened(name, &props, object, sink, receipt).await
+        let expiry = self.inner.expiry(&props);
+        let object = self.inner.open_expiring(name, &expiry, self.inner.majority_of(&props), receipt).await?;
+        self.read_opened(name, (&props, &expiry), object, sink, receipt).await
     }
 
     /// Like [`get_whole`](Self::get_whole), but reads the result of an update.
     pub(crate) async fn read_updated(
         &self,
         name: &ObjectName,
-        UpdatedObject(object): UpdatedObject,
+        updated: UpdatedObject,
         sink: &mut (dyn ValueSink + Send),
         receipt: &mut Receipt,
-    ) -> Result<ObjectView, EngineError> {
+    ) -> Result<ExpiringView, EngineError> {
+        let (object, expiry) = *updated.0;
         let props = self.plain_props(&name.bucket)?;
         receipt.memory.draw_on(&self.inner.budget.answers, self.inner.options.request_timeout_default);
-        self.read_opened(name, &props, *object, sink, receipt).await
+        self.read_opened(name, (&props, &expiry), object, sink, receipt).await
     }
 
     async fn read_opened(
         &self,
         name: &ObjectName,
-        props: &BucketProps,
+        (props, expiry): (&BucketProps, &Expiry),
         OpenObject { values, pages }: OpenObject,
         sink: &mut (dyn ValueSink + Send),
         receipt: &mut Receipt,
-    ) -> Result<ObjectView, EngineError> {
+    ) -> Result<ExpiringView, EngineError> {
         let view = self.view_of(name, props, &values, Default::default());
-        if view.is_deleted() || self.inner.has_expired(props, &values) {
-            return Ok(ObjectView::default());
+        let expires_at = expiry.end(&values);
+        if view.is_deleted() || self.inner.has_passed(expires_at) {
+            return Ok(ExpiringView::default());
         }
         // Where several servers write, only the pages tell that the last update is complete.
         if let (Some(typed), []) = (view.typed, &view.siblings[..]) {
             let context = send_value(typed.data_type, pages, sink, &mut receipt.memory).await?;
-            return Ok(self.view_of(name, props, &values, context));
+            return Ok(ExpiringView { view: self.view_of(name, props, &values, context), expires_at });
         }
         drop((view, values, pages));
         receipt.memory.release();
-        self.look(name, Some(sink), receipt).await
+        self.look_expiring(name, Some(sink), receipt).await
     }
 
     /// Sends the value at a path to the sink.

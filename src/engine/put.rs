@@ -17,6 +17,7 @@ use crate::domain::content::Content;
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::value::ValueSink;
 use crate::domain::delta::Delta;
+use crate::domain::expiry::Expiry;
 use crate::domain::key::ObjectName;
 use crate::domain::metadata::MetadataSize;
 use crate::domain::object::{self, ObjectError, Put, PutCondition, Written};
@@ -141,6 +142,9 @@ impl Engine {
         WriteOptions { n_val, ..options }.check(props)?;
         check_hooks(props)?;
         self.metadata_limits().check(MetadataSize::of(name, content, &indexes))?;
+        if !content.user_metadata.is_empty() {
+            self.inner.expiry(props).check_content(content)?;
+        }
         content.indexes_unchecked = props.is_write_once();
         content.indexes = if content.indexes_unchecked {
             // Riak stores the word for a missing value here, as it does in metadata.
@@ -162,9 +166,7 @@ impl Engine {
         condition: PutCondition,
         receipt: &mut Receipt,
     ) -> Result<(), EngineError> {
-        let demand = self.inner.majority_of(props);
-        let seen = self.inner.store.inspect(name, demand, receipt).await?.values;
-        let seen = self.inner.unexpired(props, seen).cells;
+        let seen = self.inner.inspect_unexpired(name, props, receipt).await?.0.values.cells;
         match self.inner.context(name, context) {
             Ok(context) => Ok(condition.check(&context, &seen, props)?),
             Err(undecodable) => match condition.check(&CausalContext::new(), &seen, props) {
@@ -312,11 +314,11 @@ impl<'a> ValidPut<'a> {
     ) -> Result<ObjectView, EngineError> {
         let Self { engine, name, props, demand, .. } = *self;
         engine.inner.hurry(receipt);
-        let seen = engine.inner.read_values(name, demand, receipt).await;
+        let seen = engine.inner.read_values(name, &Expiry::off(), demand, receipt).await;
         drop(permit);
         let seen = match unhurried(seen, demand, receipt)? {
             Some(seen) => seen,
-            None => engine.inner.read_values(name, demand, receipt).await?,
+            None => engine.inner.read_values(name, &Expiry::off(), demand, receipt).await?,
         };
         engine.notice_tombstones(name, &seen.cells);
         engine.view(name, props, seen, sink, demand, receipt).await

@@ -8,22 +8,24 @@ use crate::domain::cell::{Cell, CellKey, Path};
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
+use crate::domain::expiry::Expiry;
 use crate::domain::key::ObjectName;
-use crate::domain::selection::Selection;
+
 use crate::store::{CellPages, Demand, OpenObject, Seen, StoreFuture};
 use crate::support::budget::Allowance;
 use crate::support::receipt::{Cause, Receipt, StoreError};
 
 impl Inner {
-    /// Reads what [`Selection::values`] selects.
+    /// Reads what [`Expiry::selections`] selects.
     pub(super) async fn read_values(
         &self,
         name: &ObjectName,
+        expiry: &Expiry,
         demand: Demand,
         receipt: &mut Receipt,
     ) -> Result<Seen, StoreError> {
         receipt.memory.draw_on(&self.budget.answers, demand.timeout);
-        self.store.read(name, &Selection::values(), demand, receipt).await
+        self.store.read(name, &expiry.selections(), demand, receipt).await
     }
 
     /// Opens the cells at and under a path, without those before `from`.
@@ -46,6 +48,26 @@ impl Inner {
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, OpenObject> {
         self.open_object(name, (Path::root(), None), demand, receipt)
+    }
+
+    /// Opens a whole object, whose values include [`Expiry::selections`].
+    #[inline]
+    pub(super) fn open_expiring<'a>(
+        &'a self,
+        name: &'a ObjectName,
+        expiry: &'a Expiry,
+        demand: Demand,
+        receipt: &'a mut Receipt,
+    ) -> StoreFuture<'a, OpenObject> {
+        let Some(register) = expiry.register() else { return self.open_whole(name, demand, receipt) };
+        receipt.memory.draw_on(&self.budget.answers, demand.timeout);
+        match self.store.abilities().deadlines {
+            Some(deadlines) => deadlines.open_with(name, register, demand, receipt),
+            None => Box::pin(async move {
+                let values = self.read_values(name, expiry, demand, receipt).await?.cells;
+                Ok(OpenObject { values, ..self.open_whole(name, demand, receipt).await? })
+            }),
+        }
     }
 
     /// Makes the next reads fail rather than wait for memory, as those must that hold the lock of an object.

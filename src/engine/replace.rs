@@ -1,9 +1,9 @@
 //! Replaces whole objects. All checks come before the first write, which also removes what the object held.
 
 use std::cmp::Reverse;
-use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{iter, mem};
 
 use super::large::LARGE_BYTES_MIN;
 use super::{Engine, EngineError, ReplaceCondition, Skipped, WriteOptions, check_hooks};
@@ -14,7 +14,7 @@ use crate::domain::datatype::Operation;
 use crate::domain::datatype::update::{self, Request};
 use crate::domain::delta::Delta;
 use crate::domain::dot::{ActorId, Dot, Time};
-use crate::domain::expiry;
+use crate::domain::expiry::{self, Version};
 use crate::domain::hll::{Registers, Sketch};
 use crate::domain::key::ObjectName;
 use crate::domain::metadata::MetadataSize;
@@ -32,7 +32,8 @@ pub(crate) struct CheckedReplacement {
     props: Arc<BucketProps>,
     writes: Vec<Write>,
     is_continued: bool,
-    last_modified: Option<Duration>,
+    /// When the new value expires, if that does not depend on the time of the import.
+    end: Option<Duration>,
     pub(crate) condition: ReplaceCondition,
 }
 
@@ -56,7 +57,6 @@ impl Engine {
     /// # Errors
     /// When it is refused. [`EngineError::MustAllowMult`] also means that the bucket would drop siblings.
     pub(crate) fn check_replacement(&self, replacement: Replacement) -> Result<CheckedReplacement, EngineError> {
-        let last_modified = replacement.last_modified();
         let Replacement { name, mut siblings, operation, updated, registers, is_continued } = replacement;
         let (props, options) = (self.plain_props(&name.bucket)?, &self.inner.options);
         self.inner.check_name(&name)?;
@@ -78,6 +78,10 @@ impl Engine {
                 &props,
             )?;
         }
+        let expiry = self.inner.expiry(&props);
+        let deadline = operation.as_ref().map_or(Ok(None), |operation| expiry.check_operation(operation))?;
+        // With its old age, a large map could expire by the TTL before the piece with its deadline is written.
+        let updated = updated.filter(|_| deadline.is_none());
         let mut writes = Vec::new();
         if let Some(operation) = operation {
             let bucket = self.data_type_bucket(&name.bucket)?;
@@ -91,15 +95,14 @@ impl Engine {
             writes.extend(pieces.into_iter().map(|piece| Write::Update(piece, registers.clone(), dots.next())));
         }
         writes.extend(siblings.into_iter().map(|content| Write::Put(Box::new(content))));
-        // The latest write comes first. So the object is not taken for expired between two of them, unless it is.
-        writes.sort_by_key(|write| {
-            let time = match write {
-                Write::Update(..) => updated,
-                Write::Put(content) => Some(content.modified).filter(|time| !time.is_zero()),
-            };
-            Reverse(time.filter(|_| self.inner.age_max(&props).is_some()).unwrap_or(Duration::MAX))
-        });
-        Ok(CheckedReplacement { name, props, writes, is_continued, last_modified, condition: ReplaceCondition::Always })
+        let version = |write: &Write| match write {
+            Write::Update(..) => Version { written: updated.unwrap_or_default(), deadline, is_tombstone: false },
+            Write::Put(content) => expiry.version(content),
+        };
+        // The version that lives longest comes first, so that the object does not expire between two writes.
+        writes.sort_by_key(|write| Reverse(expiry.end_of_import(iter::once(version(write))).unwrap_or(Duration::MAX)));
+        let end = expiry.end_of_import(writes.iter().map(version));
+        Ok(CheckedReplacement { name, props, writes, is_continued, end, condition: ReplaceCondition::Always })
     }
 
     /// The dots with which the pieces of a data type keep the time of its last update. They are those of a new actor,
@@ -121,8 +124,8 @@ impl Engine {
         checked: CheckedReplacement,
         receipt: &mut Receipt,
     ) -> Result<Replaced, EngineError> {
-        let CheckedReplacement { name, props, writes, is_continued, last_modified, mut condition } = checked;
-        let inner = &self.inner;
+        let CheckedReplacement { name, props, writes, is_continued, end, mut condition } = checked;
+        let (inner, expiry) = (&self.inner, self.inner.expiry(&props));
         let demand = Demand { is_conditional: condition != ReplaceCondition::Always, ..inner.majority_of(&props) };
         for (index, write) in writes.into_iter().enumerate() {
             let is_first = index == 0 && !is_continued;
@@ -137,7 +140,7 @@ impl Engine {
                 Write::Update(operation, ..) if !is_first => Some(operation.plan(false)),
                 _ => None,
             };
-            if let Some(plan) = plan.as_mut().filter(|_| demand.is_conditional) {
+            if let Some(plan) = plan.as_mut().filter(|_| demand.is_conditional || expiry.has_deadlines()) {
                 plan.extend(Selection::values());
                 plan.sort();
                 plan.dedup();
@@ -147,7 +150,12 @@ impl Engine {
             let permit = inner.bare_permit(&name, size_bytes, demand.timeout).await?;
             let mut skipped = None;
             let resolve = |seen: LiveCells| {
-                skipped = inner.reason_to_skip(&condition, last_modified.filter(|_| is_first), &props, &seen);
+                // If the earlier pieces have expired, the rest would form a new object without a deadline.
+                let has_expired =
+                    if is_first { inner.has_passed(end) } else { expiry.has_deadlines() && seen.all().is_empty() };
+                skipped = inner
+                    .reason_to_skip(&condition, &expiry, &props, &seen)
+                    .or(has_expired.then_some(Skipped::Expired));
                 if skipped.is_some() {
                     return Ok(None);
                 }
@@ -157,7 +165,7 @@ impl Engine {
             };
             match plan {
                 Some(plan) => large.run(inner.update(&name, plan, demand, receipt, resolve)).await?,
-                None => large.run(inner.overwrite(&name, Selection::values(), demand, None, receipt, resolve)).await?,
+                None => large.run(inner.overwrite(&name, expiry.selections(), demand, None, receipt, resolve)).await?,
             };
             drop(permit);
             tokio::task::yield_now().await;

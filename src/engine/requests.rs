@@ -19,8 +19,10 @@ pub(crate) struct Guarantees {
     pub(crate) if_context: Option<Bytes>,
     pub(crate) sync_on_write: Option<SyncOnWrite>,
     pub(crate) idempotency_key: Option<IdempotencyKey>,
-    /// Whether an update without a context may remove what is not there.
+    /// Whether an update may remove what is not there. Its removals then create neither the object nor any field.
     pub(crate) ignores_absent: bool,
+    /// Whether an update with a mistaken [dotted name](crate::domain::datatype::dotted) is refused.
+    pub(crate) checks_dotted_names: bool,
     /// Whether a put without a context replaces the state that its preconditions name.
     pub(crate) infers_context: bool,
     /// Conditions on the value of a data type before an update.

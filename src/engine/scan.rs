@@ -1,5 +1,6 @@
 //! Reads all objects of the store, or of a bucket, as clients see them.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -7,8 +8,9 @@ use bytes::Bytes;
 use super::buckets::FrozenProps;
 use super::{Engine, EngineError, ObjectView};
 use crate::domain::context::CausalContext;
-use crate::domain::expiry;
+use crate::domain::expiry::Expiry;
 use crate::domain::key::{BucketName, LEDGER_TYPE, ObjectName};
+use crate::domain::props::BucketProps;
 use crate::store::{CellPages, Demand, OpenObject, Snapshot};
 use crate::support::budget::Allowance;
 use crate::support::receipt::Receipt;
@@ -25,6 +27,9 @@ pub(crate) struct Scan {
     pub(crate) expired: u64,
 }
 
+/// An object, and the properties by which it was read.
+type Stored = (ObjectName, OpenObject, Option<Arc<BucketProps>>);
+
 enum Source {
     /// Its objects are judged by the time and the properties of its moment, however long the reader takes.
     Snapshot { objects: Box<dyn Snapshot>, at: Duration, props: FrozenProps },
@@ -37,7 +42,7 @@ pub(crate) struct Scanned {
     pub(crate) name: ObjectName,
     /// Its values, without a context.
     pub(crate) view: ObjectView,
-    /// Whether the objects of its bucket expire.
+    /// Whether the age of its data type decides when that expires.
     pub(crate) expires: bool,
     /// The cells of its data type.
     pub(crate) pages: Box<dyn CellPages>,
@@ -76,7 +81,7 @@ impl Scan {
     pub(crate) async fn next(&mut self) -> Result<Option<Scanned>, EngineError> {
         loop {
             let mut memory = Allowance::new(&self.engine.inner.budget.answers, Duration::MAX);
-            let Some((name, OpenObject { values, pages })) = self.next_stored(&mut memory).await? else {
+            let Some((name, OpenObject { values, pages }, props)) = self.next_stored(&mut memory).await? else {
                 return Ok(None);
             };
             tokio::task::coop::consume_budget().await;
@@ -84,37 +89,46 @@ impl Scan {
                 continue;
             }
             let inner = &self.engine.inner;
-            let (now, props) = match &self.source {
-                Source::Snapshot { at, props, .. } => (*at, props.props(&name.bucket)),
-                Source::Bucket { .. } => (inner.clock.wall(), None),
-            };
-            // Over Cassandra, the type may be newer than the snapshot.
-            let props = props.or_else(|| inner.buckets.props(&name.bucket)).ok_or(EngineError::NoSuchType)?;
+            let now = if let Source::Snapshot { at, .. } = &self.source { *at } else { inner.clock.wall() };
+            let props = props.ok_or(EngineError::NoSuchType)?;
             let view = self.engine.view_of(&name, &props, &values, CausalContext::new());
             let now = self.expiry_at.unwrap_or(now);
-            let age_max = inner.age_max(&props);
-            if !view.is_deleted() && !age_max.is_some_and(|age_max| expiry::has_expired(&values, age_max, now)) {
-                return Ok(Some(Scanned { name, view, expires: age_max.is_some(), pages, memory }));
+            let expiry = inner.expiry(&props);
+            if !view.is_deleted() && expiry.end(&values).is_none_or(|end| now <= end) {
+                let expires = expiry.ttl.is_some() && expiry.map_deadline(values.all()).is_none();
+                return Ok(Some(Scanned { name, view, expires, pages, memory }));
             }
             self.expired += u64::from(!view.is_deleted());
         }
     }
 
-    async fn next_stored(&mut self, memory: &mut Allowance) -> Result<Option<(ObjectName, OpenObject)>, EngineError> {
+    async fn next_stored(&mut self, memory: &mut Allowance) -> Result<Option<Stored>, EngineError> {
+        let inner = &self.engine.inner;
         match &mut self.source {
-            Source::Snapshot { objects, .. } => Ok(objects.next_within(memory).await?),
+            Source::Snapshot { objects, props, .. } => {
+                // Over Cassandra, the type may be newer than the snapshot.
+                let props_of = |bucket: &BucketName| props.props(bucket).or_else(|| inner.buckets.props(bucket));
+                let register_of = |bucket: &BucketName| inner.expiry(&*props_of(bucket)?).register().cloned();
+                let Some((name, object)) = objects.next_with_deadline(memory, &register_of).await? else {
+                    return Ok(None);
+                };
+                let props = props_of(&name.bucket);
+                Ok(Some((name, object, props)))
+            }
             Source::Bucket { bucket, demand, keys, last } => {
-                let (store, mut receipt) = (&self.engine.inner.store, Receipt::default());
+                let (store, mut receipt) = (&inner.store, Receipt::default());
                 if keys.as_slice().is_empty() {
                     *keys = store.keys(bucket, last.as_ref(), KEYS_PER_PAGE, &mut receipt).await?.into_iter();
                 }
                 let mut found = None;
                 if let Some(key) = keys.next() {
                     let name = ObjectName { bucket: bucket.clone(), key: last.insert(key).clone() };
+                    let props = inner.buckets.props(bucket);
+                    let expiry = props.as_ref().map_or_else(Expiry::off, |props| inner.expiry(props));
                     std::mem::swap(&mut receipt.memory, memory);
-                    let object = self.engine.inner.open_whole(&name, *demand, &mut receipt).await?;
+                    let object = inner.open_expiring(&name, &expiry, *demand, &mut receipt).await?;
                     std::mem::swap(&mut receipt.memory, memory);
-                    found = Some((name, object));
+                    found = Some((name, object, props));
                 }
                 // Like its snapshot, a read-only store may show the last writes, whose outcome is unknown.
                 receipt.await.or_else(|error| store.failure().map(drop).ok_or(error))?;

@@ -12,7 +12,7 @@ use crate::domain::context::CausalContext;
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::ValueSink;
 use crate::domain::dot::Time;
-use crate::domain::expiry;
+
 use crate::domain::feed::{Position, SEARCH_FEED, searched_object};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::store::OpenObject;
@@ -136,14 +136,17 @@ impl SearchFeed<'_> {
     ) -> Result<(ObjectView, Option<Time>), EngineError> {
         let inner = &self.engine.inner;
         let props = inner.buckets.props(&name.bucket).ok_or(EngineError::NoSuchType)?;
-        let OpenObject { values, pages } = inner.open_whole(name, inner.majority_of(&props), receipt).await?;
-        if inner.has_expired(&props, &values) {
+        let expiry = inner.expiry(&props);
+        let OpenObject { values, pages } =
+            inner.open_expiring(name, &expiry, inner.majority_of(&props), receipt).await?;
+        let end = expiry.end(&values);
+        if inner.has_passed(end) {
             return Ok((ObjectView::default(), None));
         }
         let view = self.engine.view_of(name, &props, &values, CausalContext::new());
         if let Some(typed) = view.typed {
             send_value(typed.data_type, pages, sink_for(typed.data_type), &mut receipt.memory).await?;
         }
-        Ok((view, inner.age_max(&props).and_then(|age_max| expiry::expires_at(&values, age_max))))
+        Ok((view, end.and_then(|end| end.as_micros().try_into().ok()).map(Time)))
     }
 }

@@ -11,14 +11,15 @@ use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN, Turn};
 use super::reads::{send_value, unhurried};
 use super::replicas::nonzero;
 use super::{Engine, EngineError, Guarantees, ObjectPermit, WriteOptions, check_hooks};
-use crate::domain::cell::Path;
+use crate::domain::cell::{CellKey, Element, Path};
 use crate::domain::context::CausalContext;
+use crate::domain::datatype::dotted::{self, DottedField};
 use crate::domain::datatype::update::{Request, resolve_with};
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
 use crate::domain::datatype::{DataType, Operation, overwrite};
 use crate::domain::delta::Delta;
+use crate::domain::expiry::Expiry;
 use crate::domain::key::ObjectName;
-use crate::domain::object;
 use crate::domain::precondition::Unmet;
 use crate::domain::props::BucketProps;
 use crate::domain::selection::{LiveCells, Selection};
@@ -40,7 +41,7 @@ pub struct Update {
 }
 
 /// An object in the state in which an update left it. [`Engine::read_updated`] reads it.
-pub(crate) struct UpdatedObject(pub(super) Box<OpenObject>);
+pub(crate) struct UpdatedObject(pub(super) Box<(OpenObject, Expiry)>);
 
 /// The result of a valid update. A retry with a used idempotency key counts as applied.
 #[must_use]
@@ -72,7 +73,7 @@ impl Engine {
         &self,
         name: &ObjectName,
         bucket: &DataTypeBucket,
-        Update { operation, context, options }: Update,
+        Update { mut operation, context, options }: Update,
         guarantees: &Guarantees,
         sink: Option<&mut (dyn ValueSink + Send)>,
         receipt: &mut Receipt,
@@ -83,7 +84,7 @@ impl Engine {
         // Only data types with removes use a context.
         let context = context.filter(|bytes| data_type.has_context() && !bytes.is_empty());
 
-        let reservation = update.reserve_idempotency_key(&operation, &context, receipt).await?;
+        let mut reservation = update.reserve_idempotency_key(&operation, &context, receipt).await?;
         if reservation.is_repeated() {
             return update.answer_retry(sink, receipt).await;
         }
@@ -91,12 +92,18 @@ impl Engine {
         if guarantees.replaces_value {
             Box::pin(update.prepare_edit()).await?;
         }
-        let (turn, permit) = update.admit(&operation).await?;
-        let _sync_on_return = self.inner.sync_on_write(update.props, guarantees.sync_on_write, receipt);
-        // Pinning the large future here avoids moving it.
-        if let Some(unmet) = turn.run(pin!(update.write(operation, context.as_ref(), reservation, receipt))).await? {
-            return Ok(UpdateOutcome::Unmet(unmet));
-        }
+        let (permit, _sync_on_return) = loop {
+            let (turn, permit) = update.admit(&operation).await?;
+            let sync_on_return = self.inner.sync_on_write(update.props, guarantees.sync_on_write, receipt);
+            // Pinning the large future here avoids moving it.
+            let written = turn.run(pin!(update.write(operation, context.as_ref(), &mut reservation, receipt))).await?;
+            match written {
+                Written::Done => break (permit, sync_on_return),
+                Written::Unmet(unmet) => return Ok(UpdateOutcome::Unmet(unmet)),
+                Written::Expired(unapplied) => (operation, update.assumes_alive) = (*unapplied, false),
+            }
+        };
+        drop(reservation);
         if sink.is_none() && !guarantees.returns_object {
             return Ok(UpdateOutcome::Applied);
         }
@@ -106,7 +113,9 @@ impl Engine {
             None if sink.is_none() => return Ok(UpdateOutcome::Applied),
             None => self.inner.open_whole(name, update.demand, receipt).await?,
         };
-        let Some(sink) = sink else { return Ok(UpdateOutcome::AppliedAndOpened(UpdatedObject(Box::new(object)))) };
+        let Some(sink) = sink else {
+            return Ok(UpdateOutcome::AppliedAndOpened(UpdatedObject(Box::new((object, update.expiry)))));
+        };
         send_value(data_type, object.pages, sink, &mut receipt.memory).await.map(UpdateOutcome::AppliedAndRead)
     }
 
@@ -130,6 +139,13 @@ impl Engine {
     }
 }
 
+enum Written {
+    Done,
+    Unmet(Unmet),
+    /// The map may have expired, so the operation was not applied.
+    Expired(Box<Operation>),
+}
+
 /// The state that the steps of one update share.
 struct ValidUpdate<'a> {
     engine: &'a Engine,
@@ -139,6 +155,9 @@ struct ValidUpdate<'a> {
     options: &'a WriteOptions,
     guarantees: &'a Guarantees,
     demand: Demand,
+    expiry: Expiry,
+    /// Set while the map's deadline is checked in the update's own read, which saves a separate one.
+    assumes_alive: bool,
     /// The number of members and fields in the operation.
     elements: usize,
     /// The total size of the field paths, which the store repeats for each cell.
@@ -171,6 +190,11 @@ impl<'a> ValidUpdate<'a> {
         }
         let demand = Demand { is_conditional: is_exclusive || guarantees.is_conditional(), ..demand };
         let data_type = operation.data_type();
+        let expiry = engine.inner.expiry(props);
+        let assumes_alive = expiry.register().is_some();
+        if assumes_alive {
+            expiry.check_operation(operation)?;
+        }
         Ok(Self {
             engine,
             name,
@@ -179,6 +203,8 @@ impl<'a> ValidUpdate<'a> {
             options,
             guarantees,
             demand,
+            expiry,
+            assumes_alive,
             elements,
             names_bytes,
             edit_memory: None,
@@ -205,8 +231,8 @@ impl<'a> ValidUpdate<'a> {
         receipt: &mut Receipt,
     ) -> Result<UpdateOutcome, EngineError> {
         let Some(sink) = sink else { return Ok(UpdateOutcome::Applied) };
-        let object = self.engine.inner.open_whole(self.name, self.demand, receipt).await?;
-        if self.engine.inner.has_expired(self.props, &object.values) {
+        let object = self.engine.inner.open_expiring(self.name, &self.expiry, self.demand, receipt).await?;
+        if self.engine.inner.has_expired(&self.expiry, &object.values) {
             Folder::new(self.data_type, sink).finish().map_err(|Full| EngineError::ValueTooLarge)?;
             return Ok(UpdateOutcome::Applied);
         }
@@ -247,6 +273,9 @@ impl<'a> ValidUpdate<'a> {
         let is_large = self.elements > LARGE_ELEMENTS_MIN || self.names_bytes > LARGE_BYTES_MIN;
         let turn = inner.large.permit(is_large, self.names_bytes, self.demand.timeout).await?;
         let size_bytes = operation.size_bytes().saturating_add(self.names_bytes);
+        if self.assumes_alive || !self.expiry.is_on() {
+            return Ok((turn, inner.bare_permit(self.name, size_bytes, self.demand.timeout).await?));
+        }
         Ok((turn, inner.permit(self.name, self.props, size_bytes, self.demand).await?))
     }
 
@@ -256,18 +285,29 @@ impl<'a> ValidUpdate<'a> {
         &self,
         operation: Operation,
         context: Option<&CausalContext>,
-        mut reservation: Once<'a>,
+        reservation: &mut Once<'a>,
         receipt: &mut Receipt,
-    ) -> Result<Option<Unmet>, EngineError> {
+    ) -> Result<Written, EngineError> {
         let inner = &self.engine.inner;
         // Removing elements from a missing object must not create the object.
-        let needs_object = self.guarantees.ignores_absent && context.is_none() && operation.only_removes();
-        let selections = self.plan(&operation, context.is_some(), needs_object);
-        let mut unmet = None;
+        let needs_object = self.guarantees.ignores_absent && operation.only_removes();
+        let dotted = match self.guarantees.checks_dotted_names {
+            true => dotted::fields(&operation, &self.guarantees.conditions),
+            false => Vec::new(),
+        };
+        let selections = self.plan(&operation, context.is_some(), needs_object, &dotted);
+        let mut outcome = Written::Done;
         let resolve = |seen: LiveCells| {
-            unmet = self.unmet(context, &seen)?;
-            if unmet.is_some() || (needs_object && !object::exists(&seen)) {
+            if self.assumes_alive && self.may_have_expired(&seen) {
+                outcome = Written::Expired(Box::new(operation));
                 return Ok(None);
+            }
+            if let Some(unmet) = self.unmet(context, &dotted, &seen)? {
+                outcome = Written::Unmet(unmet);
+                return Ok(None);
+            }
+            if needs_object && seen.data_type_clock().is_empty() {
+                return self.resolve_on_missing(operation, context);
             }
             self.resolve(operation, context, seen).map(Some)
         };
@@ -278,35 +318,66 @@ impl<'a> ValidUpdate<'a> {
             inner.update_once(self.name, selections, self.demand, reservation.attempt(), receipt, resolve).await
         };
         let is_written = written.map_err(|error| self.options.failure(self.props, error))?;
-        if !is_written && unmet.is_none() {
+        if !is_written && matches!(outcome, Written::Done) {
             // An update that changed nothing still uses its key, so that a retry cannot change anything either.
-            Box::pin(inner.use_key(&mut reservation, receipt)).await?;
+            Box::pin(inner.use_key(reservation, receipt)).await?;
         }
-        Ok(unmet)
+        Ok(outcome)
+    }
+
+    /// Without a TTL, the register alone shows that a map is alive.
+    fn may_have_expired(&self, seen: &LiveCells) -> bool {
+        let expiry = &self.expiry;
+        self.engine.inner.has_passed(if expiry.ttl.is_some() {
+            expiry.end(seen)
+        } else {
+            expiry.map_deadline(seen.all())
+        })
     }
 
     /// Selects the cells to read.
-    fn plan(&self, operation: &Operation, has_context: bool, needs_object: bool) -> Vec<Selection> {
+    fn plan(
+        &self,
+        operation: &Operation,
+        has_context: bool,
+        needs_object: bool,
+        dotted: &[DottedField],
+    ) -> Vec<Selection> {
         let Guarantees { conditions, replaces_value, .. } = self.guarantees;
         let mut selections = match replaces_value {
             true => Vec::from_iter(self.edit_memory.is_some().then(|| Selection::Subtree(Path::root()))),
             false => operation.plan(has_context),
         };
-        if self.guarantees.is_conditional() || *replaces_value || needs_object {
+        let needs_values = needs_object || (self.assumes_alive && self.expiry.ttl.is_some());
+        if self.guarantees.is_conditional() || *replaces_value || needs_values {
             selections.extend(Selection::values());
         } else if !self.engine.inner.store.has_eager_tombstones() {
             selections.retain(|selection| *selection != Selection::Siblings);
         }
-        if self.demand.is_conditional || needs_object {
+        if self.demand.is_conditional || needs_values || !dotted.is_empty() {
+            selections.extend(dotted.iter().flat_map(|it| [&it.field, &it.map]).map(presence).map(Selection::Key));
             conditions.plan(&mut selections);
             selections.sort();
             selections.dedup();
         }
+        if let Some(register) = self.expiry.register().cloned().map(Selection::Key)
+            && let Err(at) = selections.binary_search(&register)
+        {
+            selections.insert(at, register);
+        }
         selections
     }
 
-    /// Returns the first precondition that does not hold. `admit` has already removed an expired object.
-    fn unmet(&self, context: Option<&CausalContext>, seen: &LiveCells) -> Result<Option<Unmet>, EngineError> {
+    /// Returns the first precondition that does not hold. An expired object has already been removed.
+    fn unmet(
+        &self,
+        context: Option<&CausalContext>,
+        dotted: &[DottedField],
+        seen: &LiveCells,
+    ) -> Result<Option<Unmet>, EngineError> {
+        if let Err(name) = dotted::check(dotted, |path| !seen.at(&presence(path)).is_empty()) {
+            return Ok(Some(Unmet::DottedName(name)));
+        }
         if !self.demand.is_conditional {
             return Ok(None);
         }
@@ -315,6 +386,21 @@ impl<'a> ValidUpdate<'a> {
         }
         let unmet = self.engine.unmet(self.name, self.props, seen, self.guarantees, false)?;
         Ok(unmet.or_else(|| self.guarantees.conditions.check(seen).err().map(Unmet::Condition)))
+    }
+
+    /// Resolves removals from a missing object. The context may cover writes that are still on their way from another
+    /// datacenter, so in that case the floors are written.
+    #[cold]
+    fn resolve_on_missing(
+        &self,
+        operation: Operation,
+        context: Option<&CausalContext>,
+    ) -> Result<Option<Delta>, EngineError> {
+        if context.is_none() || self.engine.datacenters().is_none() {
+            return Ok(None);
+        }
+        let delta = Delta { puts: Vec::new(), ..self.resolve(operation, context, LiveCells::default())? };
+        Ok(Some(delta).filter(|delta| !delta.is_empty()))
     }
 
     /// Assigns a dot to the operation, and computes its delta from the cells that were read.
@@ -354,10 +440,14 @@ impl<'a> ValidUpdate<'a> {
     ) -> Result<Option<OpenObject>, EngineError> {
         let inner = &self.engine.inner;
         inner.hurry(receipt);
-        let opened = inner.open_whole(self.name, self.demand, receipt).await;
+        let opened = inner.open_expiring(self.name, &self.expiry, self.demand, receipt).await;
         drop(permit);
         Ok(unhurried(opened, self.demand, receipt)?)
     }
+}
+
+fn presence(path: &Path) -> CellKey {
+    CellKey { path: path.clone(), element: Element::Presence }
 }
 
 /// The operation under which an update appears in the metrics.

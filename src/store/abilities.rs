@@ -6,13 +6,14 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
-use super::StoreFuture;
 use super::change_log::ChangeLog;
 use super::fence::{Entered, Fence};
 use super::maps::MapDelta;
 use super::used_keys::UsedKeys;
-use crate::domain::cell::Cell;
+use super::{Demand, OpenObject, StoreFuture};
+use crate::domain::cell::{Cell, CellKey};
 use crate::domain::dot::Time;
+use crate::domain::expiry::{Expiry, Lifetime};
 use crate::domain::idempotency::UsedKey;
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName};
@@ -22,6 +23,7 @@ use crate::support::receipt::{Receipt, StoreError};
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Abilities<'a> {
     pub(crate) ages: Option<&'a dyn Ages>,
+    pub(crate) deadlines: Option<&'a dyn Deadlines>,
     pub(crate) shared_records: Option<&'a dyn SharedRecords>,
     pub(crate) recovery: Option<&'a dyn Recovery>,
     pub(crate) used_keys: Option<&'a dyn UsedKeys>,
@@ -68,11 +70,11 @@ pub(crate) trait Disk: Sync {
 /// Has replicas in other datacenters that accept writes independently. A read may lack their writes.
 pub(crate) trait OtherDatacenters: Sync {
     /// Afterwards, reads of [the object's values](crate::domain::selection::Selection::values) include every write that
-    /// any datacenter acknowledged before this call.
+    /// any datacenter acknowledged before this call. So do reads of the deadline `register`.
     ///
     /// # Errors
     /// When a datacenter is unreachable.
-    fn consult<'a>(&'a self, name: &'a ObjectName) -> StoreFuture<'a, ()>;
+    fn consult<'a>(&'a self, name: &'a ObjectName, register: Option<&'a CellKey>) -> StoreFuture<'a, ()>;
 
     /// Waits until every write that another datacenter acknowledged before this call has arrived and has its feed
     /// entries. Returns false as soon as this datacenter [is behind](DatacenterStatus::is_behind).
@@ -175,18 +177,40 @@ pub(crate) trait SharedRecords: Sync {
     fn propagate(&self) -> BoxFuture<'_, ()>;
 }
 
-/// Tells when objects were written last, at a cost that does not depend on their size.
+/// Supports the deadlines of objects.
+pub(crate) trait Deadlines: Sync {
+    /// Opens a whole object, and adds the cells of its deadline `register` to the values from the same read.
+    ///
+    /// # Errors
+    /// When the object cannot be read.
+    fn open_with<'a>(
+        &'a self,
+        name: &'a ObjectName,
+        register: &'a CellKey,
+        demand: Demand,
+        receipt: &'a mut Receipt,
+    ) -> StoreFuture<'a, OpenObject>;
+
+    /// Whether the store is shared with a running server whose release ignores deadlines.
+    ///
+    /// # Errors
+    /// When the servers of some datacenter cannot be listed.
+    fn has_old_servers(&self) -> StoreFuture<'_, bool>;
+}
+
+/// Tells when objects expire. The cost depends on an object's size only if its deadline is in user metadata.
 pub(crate) trait Ages: Sync {
-    /// For each key, the time of its [last write](crate::domain::expiry::last_write). Keys may repeat.
+    /// For each key, the lifetime of its object. Keys may repeat.
     ///
     /// # Errors
     /// When an object cannot be read.
-    fn last_writes<'a>(
+    fn lifetimes<'a>(
         &'a self,
         bucket: &BucketName,
         keys: &mut dyn Iterator<Item = &[u8]>,
+        expiry: &'a Expiry,
         receipt: &'a mut Receipt,
-    ) -> StoreFuture<'a, Vec<Option<Duration>>>;
+    ) -> StoreFuture<'a, Vec<Option<Lifetime>>>;
 
     /// Does the same as [`Store::postings`](super::Store::postings). A posting may come with a time that is not after its object's last write.
     ///

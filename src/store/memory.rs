@@ -13,7 +13,8 @@ use tokio::sync::watch;
 use super::maps::{MapDelta, MapStore, PartitionState, Tombstone};
 use super::write_budget::WriteBudget;
 use super::{
-    CellPages, Demand, Grant, Layout, ObjectState, OpenObject, Records, Seen, Snapshot, Store, StoreBase, StoreFuture,
+    CellPages, Demand, Grant, Layout, ObjectState, OpenObject, Records, RegisterOf, Seen, Snapshot, Store, StoreBase,
+    StoreFuture,
 };
 use crate::domain::atomix::{Change, KeyPage, KeyState, PageLimits};
 use crate::domain::atomix::{MapEntry, MapKey, Partition};
@@ -26,6 +27,7 @@ use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::object;
 use crate::domain::replica::Replica;
 use crate::domain::selection::Selection;
+use crate::support::budget::Allowance;
 use crate::support::receipt::{Receipt, StoreError};
 use crate::support::sorting::{CollectTree, DynSort};
 use crate::support::telemetry::measure::{DurableCounts, Measure};
@@ -185,6 +187,17 @@ struct AllObjects(btree_map::IntoIter<ObjectName, Replica>);
 impl Snapshot for AllObjects {
     fn next(&mut self) -> StoreFuture<'_, Option<(ObjectName, OpenObject)>> {
         ready(self.0.next().map(|(name, replica)| (name, content(&replica, Path::root(), None))))
+    }
+
+    fn next_with_deadline<'a>(
+        &'a mut self,
+        _: &'a mut Allowance,
+        register_of: RegisterOf<'a>,
+    ) -> StoreFuture<'a, Option<(ObjectName, OpenObject)>> {
+        ready(self.0.next().map(|(name, replica)| {
+            let values = replica.select(&Selection::values_and(register_of(&name.bucket).as_ref()));
+            (name, OpenObject { values, ..content(&replica, Path::root(), None) })
+        }))
     }
 }
 

@@ -93,7 +93,8 @@ use crate::support::receipt::Receipt;
 use crate::support::telemetry::measure::Measure;
 
 pub(crate) use self::abilities::{
-    Abilities, Ages, BulkLoad, DatacenterStatus, Disk, OtherDatacenters, Recovery, ResolveRace, Scan, SharedRecords,
+    Abilities, Ages, BulkLoad, DatacenterStatus, Deadlines, Disk, OtherDatacenters, Recovery, ResolveRace, Scan,
+    SharedRecords,
 };
 pub(crate) use self::backoff::Backoff;
 pub(crate) use self::fence::Fence;
@@ -115,6 +116,9 @@ pub(crate) const SEARCH_DIR: &str = "search";
 
 /// Objects that have only tombstones, with their contexts, and the place from which the search goes on, if it does.
 type TombstonePage = (Vec<(ObjectName, CausalContext)>, Option<Bytes>);
+
+/// Returns the key of the register that holds the deadlines in a bucket, if there is one.
+type RegisterOf<'a> = &'a (dyn Fn(&BucketName) -> Option<CellKey> + Sync);
 
 /// The result of the asynchronous methods of a store.
 pub type StoreFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, StoreError>> + Send + 'a>>;
@@ -445,6 +449,20 @@ pub trait Snapshot: Send {
     #[expect(private_interfaces, reason = "it is no part of the public interface")]
     fn next_within<'a>(&'a mut self, _memory: &'a mut Allowance) -> StoreFuture<'a, Option<(ObjectName, OpenObject)>> {
         self.next()
+    }
+
+    /// Like [`next_within`](Self::next_within), but adds the cells of the bucket's deadline register to the values.
+    ///
+    /// # Errors
+    /// Those of [`next`](Self::next).
+    #[doc(hidden)]
+    #[expect(private_interfaces, reason = "it is no part of the public interface")]
+    fn next_with_deadline<'a>(
+        &'a mut self,
+        _memory: &'a mut Allowance,
+        _register_of: RegisterOf<'a>,
+    ) -> StoreFuture<'a, Option<(ObjectName, OpenObject)>> {
+        Box::pin(std::future::ready(Err(StoreError::failed("this store's snapshots do not include deadlines"))))
     }
 
     /// The names and values of all records.

@@ -14,6 +14,8 @@ mod conditions_shop;
 #[path = "../server/consistent.rs"]
 mod consistent;
 mod contract;
+#[path = "../server/deadlines.rs"]
+mod deadlines;
 mod disasters;
 #[path = "../support/dumps.rs"]
 mod dumps;
@@ -51,6 +53,8 @@ mod two_servers;
 mod v1;
 #[path = "../server/http/v1/applications.rs"]
 mod v1_applications;
+#[path = "../server/http/v1/mistakes.rs"]
+mod v1_mistakes;
 #[path = "../server/http/v1/any_store.rs"]
 mod v1_requests;
 #[path = "../server/pbc/vectors.rs"]

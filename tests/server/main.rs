@@ -10,6 +10,7 @@ mod conditions;
 mod consistent;
 mod control;
 mod crash;
+mod deadlines;
 mod documents;
 mod doors;
 mod embedding;

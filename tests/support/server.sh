@@ -35,6 +35,10 @@ wait_for_line() {
     done
 }
 
+keyspace_of() { # DIR
+    echo "test_$(printf %s "$1" | cksum | cut -d' ' -f1)"
+}
+
 start_server() {
     local dir=$1; shift
     mkdir -p "$dir"
@@ -42,7 +46,7 @@ start_server() {
     local grpc=127.0.0.1:0
     if [ "${OMBAK_STORE:-}" = cassandra ]; then
         # A keyspace replaces the data directory. Cassandra has no Atomix maps.
-        OMBAK_CASSANDRA_KEYSPACE=test_$(printf %s "$dir" | cksum | cut -d' ' -f1)
+        OMBAK_CASSANDRA_KEYSPACE=$(keyspace_of "$dir")
         export OMBAK_CASSANDRA_KEYSPACE
         grpc=off
     fi

@@ -9,8 +9,8 @@ use crate::clients::{Door, Outcome, atomix, cli, pbc, python, riak_http, v1};
 use crate::conductor::End;
 use crate::disk;
 use crate::jobs::{
-    Job, administration, batches, changes, consistent, copies, import, monitors, parts, properties, queries, readers,
-    sales, search, space, watches,
+    Job, administration, batches, changes, consistent, copies, deadlines, import, monitors, parts, properties, queries,
+    readers, sales, search, space, watches,
 };
 use crate::ledger::{Family, Rhythm, TIMED};
 use crate::model::{MIB, Shape};
@@ -131,6 +131,8 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
              route type props, ombak props get, ombak props set, ombak props reset, ombak bucket-type update"),
         entry("consistent", Job(job(2000, consistent::race)), ""),
         entry("sales", Job(job(2000, sales::race)), ""),
+        entry("transfers", Job(job(2000, sales::transfer)), ""),
+        entry("deadlines", Job(job(1000, deadlines::outlive)), ""),
         entry("administration", Job(job(3000, administration::administer)), "ombak security"),
 
         entry("backup", Job(job(seldom, copies::backup)), "ombak backup, ombak restore"),

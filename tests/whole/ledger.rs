@@ -16,7 +16,7 @@ use crate::settings::SETTINGS;
 pub const TIMED: &str = "timed";
 pub const EXPIRE_AFTER: Duration = Duration::from_secs(3);
 /// Allows for the rounding of times, and for a wall clock that is slewed.
-const CLOCK_SLACK: Duration = Duration::from_millis(100);
+pub const CLOCK_SLACK: Duration = Duration::from_millis(100);
 
 /// Writers of the same kind.
 pub struct Family {

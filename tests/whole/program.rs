@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use crate::clients::{Failure, Outcome};
-use crate::jobs::consistent;
+use crate::jobs::{consistent, deadlines};
 use crate::ledger::{EXPIRE_AFTER, TIMED};
 use crate::settings::{SETTINGS, scaled};
 use crate::support::{Server, after_shell, cluster_env, ombak, serve};
@@ -151,7 +151,11 @@ impl Place {
     /// Creates the bucket types that a new server lacks.
     pub fn create_types(&self) {
         let props = format!(r#"{{"props":{{"allow_mult":false,"expire_after_ms":{}}}}}"#, EXPIRE_AFTER.as_millis());
-        for (name, props) in [(TIMED, &props[..]), (consistent::TYPE, r#"{"props":{"consistent":true}}"#)] {
+        for (name, props) in [
+            (TIMED, &props[..]),
+            (deadlines::TYPE, deadlines::PROPS),
+            (consistent::TYPE, r#"{"props":{"consistent":true}}"#),
+        ] {
             self.run(&["bucket-type", "create", name, props]).unwrap();
             self.run(&["bucket-type", "activate", name]).unwrap();
         }

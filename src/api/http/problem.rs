@@ -69,6 +69,7 @@ codes! {
     INVALID "invalid" UNPROCESSABLE_ENTITY;
     KEY_REUSED "idempotency_key_reused" UNPROCESSABLE_ENTITY;
     TOO_LARGE "too_large" UNPROCESSABLE_ENTITY;
+    SKIPPED "skipped" FAILED_DEPENDENCY;
     INSECURE "insecure" UPGRADE_REQUIRED;
     APPLIED "applied" INTERNAL_SERVER_ERROR;
     FAULT "fault" INTERNAL_SERVER_ERROR;
@@ -150,6 +151,7 @@ impl Problem {
             | EngineError::Object(ObjectError::TooLarge(_)) => Code::OVER_LIMIT,
             EngineError::Store(error) if Cause::of(error) == Some(Cause::KeyReused) => Code::KEY_REUSED,
             EngineError::Store(error) if Cause::of(error) == Some(Cause::KeyInDoubt) => Code::CONFLICT,
+            EngineError::Store(error) if matches!(Cause::of(error), Some(Cause::InvalidDeadline(_))) => Code::INVALID,
             EngineError::Store(error) if error.is_over_limit() => Code::OVER_LIMIT,
             EngineError::Update(UpdateError::CounterOverflow)
             | EngineError::Object(_)
@@ -217,6 +219,7 @@ impl From<Unmet> for Problem {
             Unmet::Condition(failed) => {
                 return Self { condition: Some(failed.index), ..Self::new(Code::PRECONDITION_FAILED, &failed) };
             }
+            Unmet::DottedName(name) => return Self::new(Code::INVALID, name),
             Unmet::Stale => return EngineError::from(ObjectError::Modified).into(),
             Unmet::Changed | Unmet::Missing(_) => "the object has changed or does not exist",
             Unmet::Matches(_) | Unmet::Unchanged(_) => "the object exists and matches If-None-Match",

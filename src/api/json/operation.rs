@@ -224,6 +224,11 @@ pub(crate) fn take_member(object: &mut Term, name: &str) -> Option<Term> {
     pair.pop()
 }
 
+/// Some tools write 5 as 5.0. A float beyond 2^53 may have been rounded.
+pub(super) fn whole_number(number: f64) -> Option<i64> {
+    (number.fract() == 0.0 && number.abs() < 2_f64.powi(53)).then_some(number as i64)
+}
+
 /// The amount by which a counter changes.
 fn counter(operation: &Term, dialect: Dialect) -> Result<i64> {
     const FORMS: &str = r#"a counter takes a 64-bit integer, {"increment": N} or {"decrement": N}"#;
@@ -231,6 +236,7 @@ fn counter(operation: &Term, dialect: Dialect) -> Result<i64> {
     let amount = |term: &Term| match term {
         Term::Integer(amount) => i64::try_from(*amount).ok(),
         Term::Binary(digits) if dialect != Dialect::Riak => std::str::from_utf8(digits).ok()?.parse().ok(),
+        Term::Atom(text) if dialect != Dialect::Riak => whole_number(str::from_utf8(text).ok()?.parse().ok()?),
         _ => None,
     };
     match (operation, Object::of(operation).and_then(Object::only)) {

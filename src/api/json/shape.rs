@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 
-use super::operation::Parser;
+use super::operation::{Parser, whole_number};
 use super::raw::Raw;
 use crate::support::erlang::json::{self, Object};
 use crate::support::erlang::{Term, print};
@@ -73,8 +73,7 @@ pub(crate) fn boolean(term: &Term) -> Result<bool, Mismatch> {
 pub(crate) fn integer(term: &Term) -> Result<i64, Mismatch> {
     let number = match *term {
         Term::Integer(number) => i64::try_from(number).ok(),
-        // Some tools write 5 as 5.0. A larger float may have been rounded.
-        Term::Float(number) if number.fract() == 0.0 && number.abs() < 2_f64.powi(53) => Some(number as i64),
+        Term::Float(number) => whole_number(number),
         _ => None,
     };
     Ok(number.ok_or("must be a 64-bit integer, without quotes")?)

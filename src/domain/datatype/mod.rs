@@ -4,6 +4,7 @@
 //! error, and [`value::fold`] turns cells into a value. `ARCHITECTURE.md#the-model` has the rules.
 
 pub(crate) mod condition;
+pub(crate) mod dotted;
 pub mod limits;
 pub(crate) mod overwrite;
 mod puts;
@@ -144,11 +145,17 @@ impl MapOperation {
     fn only_removes(&self) -> bool {
         self.adds.is_empty()
             && !(self.removes.is_empty() && self.updates.is_empty())
-            && self.updates.iter().all(|update| match &update.operation {
-                FieldOperation::Set(set) => set.only_removes(),
-                FieldOperation::Map(map) => map.only_removes(),
-                _ => false,
-            })
+            && self.updates.iter().all(|update| update.operation.only_removes())
+    }
+}
+
+impl FieldOperation {
+    fn only_removes(&self) -> bool {
+        match self {
+            Self::Set(set) => set.only_removes(),
+            Self::Map(map) => map.only_removes(),
+            _ => false,
+        }
     }
 }
 

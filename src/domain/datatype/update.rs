@@ -57,7 +57,8 @@ pub fn resolve(
     resolve_with(operation, request, seen, false)
 }
 
-/// Does the same. With `ignores_absent`, it is no error to remove what is not there.
+/// Does the same. With `ignores_absent`, it is no error to remove what is not there, and a removal does not create
+/// the fields that enclose it.
 pub(crate) fn resolve_with(
     operation: impl Borrow<Operation>,
     request: Request<'_>,
@@ -101,7 +102,9 @@ impl Update<'_> {
         }
         for update in &operation.updates {
             let path = path.child(update.field());
-            self.put(&path, Element::Presence, Payload::Mark);
+            if !(self.ignores_absent && update.operation.only_removes()) {
+                self.put(&path, Element::Presence, Payload::Mark);
+            }
             match &update.operation {
                 FieldOperation::Counter(amount) => self.increment(&path, *amount)?,
                 FieldOperation::Set(operation) => self.set(&path, operation)?,

@@ -6,6 +6,7 @@ mod property;
 mod rules;
 mod terms;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use super::datatype::DataType;
 use super::hll;
 use super::key::BucketName;
 use super::quorum::Quorum;
+use crate::support::erlang::json;
 
 pub use self::error::{PropertyError, PropsError, Reason};
 pub(crate) use self::inheritance::Inherits;
@@ -29,6 +31,10 @@ pub const HLL_PRECISION_DEFAULT: u32 = 14;
 /// The name of the property that lets objects expire. Programs build [`BucketProps`] with literals and match all variants of
 /// [`Property`], so it is kept among the others.
 pub(crate) const EXPIRE_AFTER_MS: &str = "expire_after_ms";
+
+/// The same for the property that names the register or metadata entry with each object's deadline.
+pub(crate) const EXPIRE_AT_FIELD: &str = "expire_at_field";
+pub(super) const REGISTER_SUFFIX: &[u8] = b"_register";
 
 /// The same for the property that turns the change feed on.
 pub(crate) const CHANGES_RETENTION_MS: &str = "changes_retention_ms";
@@ -110,8 +116,17 @@ pub struct BucketProps {
     pub sync_on_write: SyncOnWrite,
     /// Whether Riak would count the bucket's requests. It has no effect.
     pub stat_tracked: Option<bool>,
-    /// Further properties, as JSON. Only `expire_after_ms` and `changes_retention_ms` have an effect.
+    /// Further properties, as JSON. Only those for expiry and the change feed have an effect.
     pub others: BTreeMap<String, String>,
+}
+
+/// The content of a JSON string. Requests call this, so a string without escapes is not copied.
+fn json_string(text: &str) -> Option<Cow<'_, [u8]>> {
+    let [b'"', content @ .., b'"'] = text.as_bytes() else { return None };
+    if memchr::memchr(b'\\', content).is_none() {
+        return Some(content.into());
+    }
+    Some(json::parse(text.as_bytes(), usize::MAX).ok()?.as_binary()?.to_vec().into())
 }
 
 impl Default for BucketProps {
@@ -205,6 +220,12 @@ impl BucketProps {
     /// The age after which objects expire, if it is set. Zero means never.
     pub(crate) fn expire_after(&self) -> Option<Duration> {
         self.others.get(EXPIRE_AFTER_MS)?.parse().ok().map(Duration::from_millis)
+    }
+
+    /// The name in `expire_at_field`, unless it is missing or empty.
+    #[inline]
+    pub(crate) fn deadline_field(&self) -> Option<Cow<'_, [u8]>> {
+        json_string(self.others.get(EXPIRE_AT_FIELD)?).filter(|name| !name.is_empty())
     }
 
     /// How long the change feed keeps its entries, if there is to be one.

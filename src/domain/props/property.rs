@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::error::PropertyError;
-use super::{AAE_TREE_EXCLUDE, CHANGES_RETENTION_MS, EXPIRE_AFTER_MS};
+use super::{AAE_TREE_EXCLUDE, CHANGES_RETENTION_MS, EXPIRE_AFTER_MS, EXPIRE_AT_FIELD};
 use crate::domain::quorum::Quorum;
 
 /// One property's new value.
@@ -42,7 +42,7 @@ pub enum Property {
     NodeConfirms(Quorum),
     SyncOnWrite(SyncOnWrite),
     StatTracked(bool),
-    /// `expire_after_ms`, `changes_retention_ms`, or a property that Ombak does not know: its name, and its value as JSON.
+    /// A property that Riak lacks, such as `expire_after_ms`, or an unknown one: its name, and its value as JSON.
     Other(String, String),
     /// A property with a value that no bucket can have.
     Unfit(PropertyError),
@@ -71,7 +71,8 @@ impl Property {
 
     /// Whether Ombak does not know it, so that it has no effect.
     pub(crate) fn is_unknown(&self) -> bool {
-        matches!(self, Self::Other(name, _) if ![EXPIRE_AFTER_MS, CHANGES_RETENTION_MS, AAE_TREE_EXCLUDE].contains(&&name[..]))
+        let known = [EXPIRE_AFTER_MS, EXPIRE_AT_FIELD, CHANGES_RETENTION_MS, AAE_TREE_EXCLUDE];
+        matches!(self, Self::Other(name, _) if !known.contains(&&name[..]))
     }
 
     /// Its name.

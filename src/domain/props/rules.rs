@@ -1,7 +1,10 @@
 //! Which changes of properties are refused, and for which reason.
 
 use super::error::{PropertyError, PropsError, Reason};
-use super::{BucketProps, CHANGES_RETENTION_MS, EXPIRE_AFTER_MS, HLL_PRECISION_DEFAULT, Property};
+use super::{
+    BucketProps, CHANGES_RETENTION_MS, EXPIRE_AFTER_MS, EXPIRE_AT_FIELD, HLL_PRECISION_DEFAULT, Property,
+    REGISTER_SUFFIX, json_string,
+};
 use crate::domain::datatype::DataType;
 use crate::domain::hll;
 use crate::domain::quorum::Quorum;
@@ -120,8 +123,22 @@ impl BucketProps {
             let text = "If last_write_wins is true, dvv_enabled must be false";
             errors.push(PropertyError::new("dvv_enabled", Reason::Text(text.into())));
         }
+        if let Some(reason) = self.refused_deadline_field(kind) {
+            errors.push(PropertyError::new(EXPIRE_AT_FIELD, Reason::Text(format!("{EXPIRE_AT_FIELD} {reason}"))));
+        }
         errors.reverse();
         if errors.is_empty() { Ok(self) } else { Err(PropsError(errors)) }
+    }
+
+    /// Why `expire_at_field` does not fit the data type; `None` if it does.
+    fn refused_deadline_field(&self, kind: Kind) -> Option<&'static str> {
+        let name = self.deadline_field().filter(|_| self.datatype.is_some())?;
+        if kind != Kind::DataType || self.data_type() != Some(DataType::Map) {
+            return Some("is available only for maps and plain objects");
+        }
+        let is_nested = memchr::memmem::find(&name, b"_map.").is_some();
+        (is_nested || name.starts_with(b"base64:") || !name.ends_with(REGISTER_SUFFIX))
+            .then_some("must name a top-level register, such as expires_register")
     }
 
     /// Why an existing bucket or type of this kind cannot have a new value; `None` if it can.
@@ -189,6 +206,9 @@ fn refused_value(property: &Property, kind: Kind) -> Option<PropertyError> {
             Reason::Text(format!(
                 "{name} must be a whole number of milliseconds, up to a year, or 0 to disable the change feed"
             ))
+        }
+        Property::Other(name, value) if name == EXPIRE_AT_FIELD && json_string(value).is_none() => {
+            Reason::Text(format!("{name} must be the name of a field, or an empty string to disable deadlines"))
         }
         Property::R(quorum) | Property::W(quorum) | Property::Rw(quorum)
             if *quorum == Quorum::DEFAULT || quorum.0 == 0 =>

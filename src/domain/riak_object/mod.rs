@@ -38,6 +38,7 @@ use super::content::Content;
 use super::datatype::value::fold;
 use super::datatype::{DataType, Value};
 use super::delta::Delta;
+use super::expiry::{Expiry, Version};
 use super::presence::presence_of;
 use super::selection::LiveCells;
 
@@ -139,10 +140,11 @@ impl RiakObject {
         self.cells.chunk_by(|a, b| a.key == b.key).any(|cells| i64::try_from(sum(cells).value()).is_err())
     }
 
-    /// The time of its last write, since 1970, if Riak tells it.
-    pub(crate) fn last_write(&self) -> Option<Duration> {
-        let of_data_type = (!self.cells.is_empty()).then_some(self.modified);
-        let times = || self.siblings.iter().map(|content| content.modified).chain(of_data_type);
-        times().max().filter(|_| times().all(|time| !time.is_zero()))
+    /// The last moment at which it would be alive here. The TTL applies only if Riak tells the time of each write.
+    pub(crate) fn expires_at(&self, expiry: &Expiry) -> Option<Duration> {
+        let deadline = expiry.map_deadline(&self.cells);
+        let data_type =
+            (!self.cells.is_empty()).then_some(Version { written: self.modified, deadline, is_tombstone: false });
+        expiry.end_of_import(self.siblings.iter().map(|content| expiry.version(content)).chain(data_type))
     }
 }

@@ -21,7 +21,7 @@ use super::error::EngineError;
 use crate::domain::feed::Feeds;
 use crate::domain::key::{BucketName, DEFAULT_TYPE};
 use crate::domain::props::{
-    BucketProps, CHANGES_RETENTION_MS, Inherits, PropertyError, PropsChange, PropsError, Reason,
+    BucketProps, CHANGES_RETENTION_MS, EXPIRE_AT_FIELD, Inherits, PropertyError, PropsChange, PropsError, Reason,
 };
 use crate::store::{Backoff, Store};
 use crate::support::receipt::{Receipt, StoreError};
@@ -103,6 +103,8 @@ struct Shared {
 const RELOAD_PAUSE: Duration = Duration::from_secs(1);
 const OLD_WRITERS: &str = "this property cannot be set while a server is running an earlier release, because the \
     change feed would miss that server's writes: upgrade all servers first";
+const OLD_SERVERS: &str = "expire_at_field cannot be set while a server is running an earlier release, because that \
+    server would ignore the deadlines: upgrade all servers first";
 
 impl Shared {
     fn known(&self) -> RwLockReadGuard<'_, Known> {
@@ -282,6 +284,15 @@ impl Buckets {
                 && log.has_old_writers().await?
             {
                 return Err(PropsError(vec![PropertyError::new(property, Reason::Text(OLD_WRITERS.to_owned()))]).into());
+            }
+            if let Some(deadlines) = self.shared.store.abilities().deadlines.filter(|_| change.has_deadlines())
+                && deadlines.has_old_servers().await?
+            {
+                return Err(PropsError(vec![PropertyError::new(
+                    EXPIRE_AT_FIELD,
+                    Reason::Text(OLD_SERVERS.to_owned()),
+                )])
+                .into());
             }
             let shared = self.shared.clone();
             let writing = run_to_completion(async move {
@@ -546,6 +557,29 @@ mod tests {
         assert!(matches!(buckets.create_type("t".into(), change(&[])).await, Err(CreateError::AlreadyActive)));
         assert!(matches!(buckets.create_type("any".into(), change(&[])).await, Err(CreateError::Reserved)));
         assert!(matches!(buckets.activate_type("u".into()).await, Err(TypeError::Undefined)));
+    }
+
+    #[tokio::test]
+    async fn a_deadline_field_that_an_earlier_release_stored_stays_without_effect() {
+        let (store, _) = buckets().await;
+        let props = r#"{"others":{"expire_at_field":"\"until\""}}"#;
+        let common = format!(r#""version":2,"knows_expiry":true,"props":{props}"#);
+        for (name, record) in [
+            ("type/t", format!(r#"{{{common},"active":true,"ready_made":true,"pending":{props}}}"#)),
+            ("bucket/b", format!(r#"{{{common},"bucket_type":[116],"bucket":[120]}}"#)),
+        ] {
+            store.put_record(name.into(), Some(record.into()), None, &mut Receipt::default()).await.unwrap();
+        }
+        let buckets = load(store.clone()).await.unwrap();
+        let (own, before) = (BucketName { bucket_type: "t".into(), bucket: "x".into() }, buckets.type_props(b"t"));
+        buckets.activate_type("t".into()).await.unwrap();
+        for props in [before, buckets.type_props(b"t"), buckets.props(&own)].map(Option::unwrap) {
+            assert_eq!((props.deadline_field(), &props.others["unused_expire_at_field"][..]), (None, r#""until""#));
+        }
+        let field = Property::Other(EXPIRE_AT_FIELD.into(), r#""new""#.into());
+        buckets.update_type("t".into(), change(&[field])).await.unwrap();
+        let props = load(store).await.unwrap().type_props(b"t").unwrap();
+        assert_eq!(props.deadline_field().as_deref(), Some(&b"new"[..]));
     }
 
     #[tokio::test]

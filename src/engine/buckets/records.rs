@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::ready_made::looks_ready_made;
 use crate::domain::feed::Feeds;
 use crate::domain::key::{BucketName, DEFAULT_TYPE};
-use crate::domain::props::{BucketProps, EXPIRE_AFTER_MS, Inherits};
+use crate::domain::props::{BucketProps, EXPIRE_AFTER_MS, EXPIRE_AT_FIELD, Inherits};
 use crate::domain::search::{IndexRecord, SchemaRecord};
 use crate::engine::error::EngineError;
 use crate::store::{Records, Store, records};
@@ -24,12 +24,16 @@ use crate::support::receipt::StoreError;
 const RECORD_VERSION: u32 = 1;
 /// That of a record that turns a feed on, or has only epochs. Releases that would write without entries refuse it.
 const FEED_RECORD_VERSION: u32 = 2;
+/// That of a record that turns deadlines on. Releases that would ignore deadlines refuse it.
+const DEADLINE_RECORD_VERSION: u32 = 3;
 /// The byte before the XML of a schema.
 const SCHEMA_VERSION: u8 = 1;
 
 /// 1b90bd7 stored any property without effect. If it had the name of the expiry, it gets this one, so that an upgrade
 /// removes no objects.
 const UNUSED_EXPIRY: &str = "unused_expire_after_ms";
+/// The same for `expire_at_field`, which releases up to 0.4.0 stored without effect.
+const UNUSED_DEADLINE_FIELD: &str = "unused_expire_at_field";
 
 // The names of the records begin with these.
 pub(super) const TYPE_RECORDS: &[u8] = records::TYPES.as_bytes();
@@ -191,10 +195,11 @@ impl Change {
     /// What a record says, with its epochs; `None` if it is of another kind.
     fn of_record(key: &Bytes, value: &[u8]) -> Result<Option<(Self, Epochs)>, EngineError> {
         Ok(if let Some(name) = key.strip_prefix(TYPE_RECORDS) {
-            let (stored, epochs) = decode(value, |stored: &mut StoredType| Some(&mut stored.props))?;
+            let (stored, epochs) =
+                decode(value, |stored: &mut StoredType| [Some(&mut stored.props), stored.pending.as_mut()])?;
             Some((Self::Type(key.slice_ref(name), TypeRecord::of_stored(name, stored)), epochs))
         } else if let Some(name) = key.strip_prefix(INDEX_RECORDS) {
-            let (index, epochs) = decode(value, |_: &mut IndexRecord| None)?;
+            let (index, epochs) = decode(value, |_: &mut IndexRecord| [None, None])?;
             Some((Self::Catalog(CatalogChange::Index(Bytes::copy_from_slice(name), Some(index))), epochs))
         } else if let Some(name) = key.strip_prefix(SCHEMA_RECORDS) {
             let xml =
@@ -203,7 +208,7 @@ impl Change {
             Some((Self::Catalog(CatalogChange::Schema(name, SchemaRecord::new(xml))), Epochs::default()))
         } else if key.starts_with(BUCKET_RECORDS) {
             let (BucketRecord { bucket_type, bucket, props, inherits }, epochs) =
-                decode(value, |stored: &mut BucketRecord| stored.props.as_mut())?;
+                decode(value, |stored: &mut BucketRecord| [stored.props.as_mut(), None])?;
             let entry = props.map(|props| BucketEntry {
                 inherits: inherits.unwrap_or_else(|| Inherits::of_legacy_bucket(&props)),
                 props: props.into(),
@@ -212,6 +217,17 @@ impl Change {
         } else {
             None
         })
+    }
+
+    /// Whether the record has properties that turn deadlines on.
+    pub(super) fn has_deadlines(&self) -> bool {
+        match self {
+            Self::Type(_, record) => {
+                record.pending.iter().chain([&record.props]).any(|props| props.deadline_field().is_some())
+            }
+            Self::Bucket(_, entry) => entry.as_ref().is_some_and(|entry| entry.props.deadline_field().is_some()),
+            Self::Catalog(_) => false,
+        }
     }
 
     /// The name of the record.
@@ -227,7 +243,11 @@ impl Change {
     /// The content of the record; `None` if it is removed.
     pub(super) fn value(&self, epochs: Epochs) -> Option<Bytes> {
         let is_new = epochs.feed.is_some() || matches!(self, Self::Bucket(_, None) | Self::Catalog(_));
-        let version = if is_new { FEED_RECORD_VERSION } else { RECORD_VERSION };
+        let version = match is_new {
+            _ if self.has_deadlines() => DEADLINE_RECORD_VERSION,
+            true => FEED_RECORD_VERSION,
+            false => RECORD_VERSION,
+        };
         match self {
             Self::Type(_, record) => Some(encode(record.stored(), version, epochs)),
             Self::Bucket(_, None) if epochs == Epochs::default() => None,
@@ -342,20 +362,25 @@ fn encode(record: impl Serialize, version: u32, epochs: Epochs) -> Bytes {
 
 fn decode<T: DeserializeOwned>(
     stored: &[u8],
-    props_of: fn(&mut T) -> Option<&mut BucketProps>,
+    props_of: fn(&mut T) -> [Option<&mut BucketProps>; 2],
 ) -> Result<(T, Epochs), EngineError> {
     let damaged = |_| StoreError::Damaged { what: "bucket properties" };
     let VersionOnly { version, knows_expiry, feed_epoch, search_epoch } =
         serde_json::from_slice(stored).map_err(damaged)?;
-    if version > FEED_RECORD_VERSION {
+    if version > DEADLINE_RECORD_VERSION {
         return Err(EngineError::LaterRelease { what: "bucket properties" });
     }
     let mut record = serde_json::from_slice(stored).map_err(damaged)?;
-    if !knows_expiry
-        && let Some(BucketProps { others, .. }) = props_of(&mut record)
-        && let Some(value) = others.remove(EXPIRE_AFTER_MS)
-    {
-        others.insert(UNUSED_EXPIRY.to_owned(), value);
+    for props in props_of(&mut record).into_iter().flatten() {
+        let has_unused_field = version < DEADLINE_RECORD_VERSION && props.deadline_field().is_some();
+        for (is_unused, name, new_name) in [
+            (!knows_expiry, EXPIRE_AFTER_MS, UNUSED_EXPIRY),
+            (has_unused_field, EXPIRE_AT_FIELD, UNUSED_DEADLINE_FIELD),
+        ] {
+            if is_unused && let Some(value) = props.others.remove(name) {
+                props.others.insert(new_name.to_owned(), value);
+            }
+        }
     }
     Ok((record, Epochs { feed: feed_epoch, search: search_epoch }))
 }

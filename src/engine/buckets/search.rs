@@ -122,6 +122,6 @@ impl Known {
 
 /// Whether the same cells give the same documents in the same index.
 fn index_alike(old: &BucketProps, new: &BucketProps) -> bool {
-    (old.index_name(), old.allow_mult, &old.datatype, old.expire_after())
-        == (new.index_name(), new.allow_mult, &new.datatype, new.expire_after())
+    (old.index_name(), old.allow_mult, &old.datatype, old.expire_after(), old.deadline_field())
+        == (new.index_name(), new.allow_mult, &new.datatype, new.expire_after(), new.deadline_field())
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::domain::expiry;
+use crate::domain::expiry::{Expiry, Lifetime};
 use crate::domain::index::Posting;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::Inner;
@@ -22,32 +22,52 @@ pub(in crate::engine) const AGES_TOGETHER: usize = 32;
 pub(in crate::engine) struct Alive(HashMap<Bytes, bool>);
 
 impl Inner {
-    /// The time of an object's last write. `None` if there is no object.
-    pub(in crate::engine) async fn last_write(
+    /// Reads the lifetime of an object. `None` if there is no object.
+    pub(in crate::engine) async fn lifetime(
         &self,
         name: &ObjectName,
+        expiry: &Expiry,
         demand: Demand,
         receipt: &mut Receipt,
-    ) -> Result<Option<Duration>, StoreError> {
+    ) -> Result<Option<Lifetime>, StoreError> {
         Ok(match self.store.abilities().ages {
             Some(ages) => {
-                let written = ages.last_writes(&name.bucket, &mut [&name.key[..]].into_iter(), receipt);
-                written.await?.pop().flatten()
+                let lifetimes = ages.lifetimes(&name.bucket, &mut [&name.key[..]].into_iter(), expiry, receipt);
+                lifetimes.await?.pop().flatten()
+            }
+            None if expiry.register().is_some() => {
+                expiry.lifetime(&self.store.read(name, &expiry.selections(), demand, receipt).await?.cells)
             }
             // Unlike a read, this leaves large values in a database.
-            None => expiry::last_write(&self.store.inspect(name, demand, receipt).await?.values.cells),
+            None => expiry.lifetime(&self.store.inspect(name, demand, receipt).await?.values.cells),
         })
     }
 
-    /// Whether an object exists, and is no older than `age_max`.
-    pub(in crate::engine) async fn is_younger(
+    /// Reads the [end](Expiry::end) of an object, if the objects of its bucket can expire.
+    pub(in crate::engine) async fn read_end(
         &self,
         name: &ObjectName,
-        age_max: Duration,
+        expiry: &Expiry,
+        receipt: &mut Receipt,
+    ) -> Result<Option<Duration>, StoreError> {
+        if !expiry.is_on() {
+            return Ok(None);
+        }
+        Ok(self.lifetime(name, expiry, self.majority_in(&name.bucket), receipt).await?.and_then(|it| it.end))
+    }
+
+    /// Whether an object exists and has not expired.
+    pub(in crate::engine) async fn is_alive(
+        &self,
+        name: &ObjectName,
+        expiry: &Expiry,
         receipt: &mut Receipt,
     ) -> Result<bool, StoreError> {
         let now = self.clock.wall();
-        Ok(expiry::is_alive(self.last_write(name, self.majority_in(&name.bucket), receipt).await?, age_max, now))
+        Ok(self
+            .lifetime(name, expiry, self.majority_in(&name.bucket), receipt)
+            .await?
+            .is_some_and(|it| it.is_alive(now)))
     }
 
     /// Leaves out the results of a listing or a query whose objects have expired.
@@ -58,14 +78,17 @@ impl Inner {
         known: &mut Alive,
         receipt: &mut Receipt,
     ) -> Result<Vec<T>, StoreError> {
-        let Some(age_max) = self.age_max_in(bucket) else { return Ok(results) };
+        let expiry = &self.expiry_in(bucket);
+        if !expiry.is_on() {
+            return Ok(results);
+        }
         let are_alive = match self.store.abilities().ages {
             Some(ages) => {
                 let now = self.clock.wall();
-                let written = ages.last_writes(bucket, &mut results.iter().map(|it| &key_of(it)[..]), receipt);
-                written.await?.into_iter().map(|written| expiry::is_alive(written, age_max, now)).collect()
+                let lifetimes = ages.lifetimes(bucket, &mut results.iter().map(|it| &key_of(it)[..]), expiry, receipt);
+                lifetimes.await?.into_iter().map(|found| found.is_some_and(|it| it.is_alive(now))).collect()
             }
-            None => self.read_ages(bucket, results.iter().map(key_of).collect(), age_max, known, receipt).await?,
+            None => self.read_ages(bucket, results.iter().map(key_of).collect(), expiry, known, receipt).await?,
         };
         let mut are_alive = are_alive.into_iter();
         results.retain(|_| are_alive.next() == Some(true));
@@ -80,9 +103,13 @@ impl Inner {
         known: &mut Alive,
         receipt: &mut Receipt,
     ) -> Result<Vec<Posting>, StoreError> {
-        let Some(age_max) = self.age_max_in(bucket) else { return Ok(postings) };
+        let expiry = &self.expiry_in(bucket);
+        if !expiry.is_on() {
+            return Ok(postings);
+        }
         let now = self.clock.wall();
-        let mut is_alive: Vec<_> = times.into_iter().map(|time| expiry::is_alive(time, age_max, now)).collect();
+        let proves_alive = |written| !expiry.has_deadlines() && expiry.by_ttl(written).is_alive(now);
+        let mut is_alive: Vec<_> = times.into_iter().map(|time| time.is_some_and(proves_alive)).collect();
         is_alive.resize(postings.len(), false);
         let doubtful: Vec<_> = postings.iter().enumerate().filter(|(at, _)| !is_alive[*at]).collect();
         if !doubtful.is_empty() {
@@ -100,7 +127,7 @@ impl Inner {
         &self,
         bucket: &BucketName,
         keys: Vec<&Bytes>,
-        age_max: Duration,
+        expiry: &Expiry,
         known: &mut Alive,
         receipt: &mut Receipt,
     ) -> Result<Vec<bool>, StoreError> {
@@ -115,7 +142,7 @@ impl Inner {
         for together in unknown.chunks(AGES_TOGETHER) {
             let looks = together.iter().map(async |name| {
                 let mut receipt = Receipt::default();
-                (name, self.is_younger(name, age_max, &mut receipt).await, receipt)
+                (name, self.is_alive(name, expiry, &mut receipt).await, receipt)
             });
             for (name, is_alive, of_look) in join_all(looks).await {
                 receipt.absorb(of_look);
@@ -136,7 +163,7 @@ impl Inner {
         let mut kept = Vec::with_capacity(buckets.len());
         for bucket in buckets {
             let name = BucketName { bucket_type: bucket_type.clone(), bucket };
-            if self.age_max_in(&name).is_none() || self.has_unexpired(&name, receipt).await? {
+            if !self.expiry_in(&name).is_on() || self.has_unexpired(&name, receipt).await? {
                 kept.push(name.bucket);
             }
         }

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use super::ages::AGES_TOGETHER;
+use crate::domain::expiry::Lifetime;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::props::BucketProps;
 use crate::engine::{DeleteMode, EngineError, Inner};
@@ -30,6 +31,11 @@ const PAUSE_MAX: Duration = Duration::from_secs(6 * 3600);
 /// The same if the readers of a change feed wait for the removals. It is also so many times as long as the last search.
 const FEED_PAUSES: [Duration; 2] = [Duration::from_secs(1), PAUSE_MIN];
 const FEED_PAUSE_TIMES: u32 = 4;
+/// Deadlines give no age to derive a pause from. The pause is this many times the work that was spent on live objects,
+/// so searching them takes at most 1% of a core.
+const DEADLINE_PAUSE_TIMES: f64 = 100.0;
+/// With a feed, that pause is limited to this for each live object, so that one slow read does not delay the feed.
+const FEED_PAUSE_PER_OBJECT_MAX: Duration = Duration::from_millis(20);
 
 /// After reading all properties, the task rests, so that a series of changes does not make it read them after each one.
 const BUCKETS_PER_REST_MS: u64 = 16;
@@ -42,6 +48,8 @@ enum Lane {
     NoFeed,
     ShortLived,
     LongLived,
+    Deadlines,
+    DeadlinesWithFeed,
 }
 
 const LONG_LIFE: Duration = Duration::from_secs(3600);
@@ -49,14 +57,16 @@ const LONG_LIFE: Duration = Duration::from_secs(3600);
 /// Buckets with the same schedule are searched together. So a short age does not make all others be read often.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Schedule {
-    age_max: Duration,
+    /// `None` if objects have deadlines, whatever the TTL is.
+    age_max: Option<Duration>,
     has_feed: bool,
 }
 
 impl Schedule {
     fn of(inner: &Inner, props: &BucketProps) -> Option<Self> {
-        Some(Self {
-            age_max: inner.age_max(props)?,
+        let expiry = inner.expiry(props);
+        expiry.is_on().then(|| Self {
+            age_max: expiry.ttl.filter(|_| !expiry.has_deadlines()),
             has_feed: props.changes_retention().is_some() || inner.buckets.is_attached(props),
         })
     }
@@ -66,33 +76,66 @@ impl Schedule {
     }
 
     fn lane(self) -> Lane {
-        match self.has_feed {
-            false => Lane::NoFeed,
-            true if self.age_max < LONG_LIFE => Lane::ShortLived,
-            true => Lane::LongLived,
+        match (self.age_max, self.has_feed) {
+            (None, false) => Lane::Deadlines,
+            (None, true) => Lane::DeadlinesWithFeed,
+            (Some(_), false) => Lane::NoFeed,
+            (Some(age_max), true) if age_max < LONG_LIFE => Lane::ShortLived,
+            (Some(_), true) => Lane::LongLived,
         }
     }
 
-    fn pause(self, searched_for: Duration) -> Duration {
-        match self.has_feed {
-            true => (self.age_max / 4)
-                .clamp(FEED_PAUSES[0], FEED_PAUSES[1])
-                .max(searched_for * FEED_PAUSE_TIMES)
-                .min(PAUSE_MAX),
-            false => (self.age_max / 4).clamp(PAUSE_MIN, PAUSE_MAX),
-        }
+    fn pause(self, last: &Tally) -> Duration {
+        let wanted = match (self.age_max, self.has_feed) {
+            (Some(age_max), true) => (age_max / 4).min(FEED_PAUSES[1]),
+            (Some(age_max), false) => age_max / 4,
+            (None, true) => last.idle_pause().min(FEED_PAUSE_PER_OBJECT_MAX * last.kept).min(last.next_removal_in),
+            (None, false) => last.idle_pause(),
+        };
+        let took = if self.age_max.is_some() { last.took } else { last.took.mul_f64(last.share_kept()) };
+        let least = if self.has_feed { FEED_PAUSES[0].max(took * FEED_PAUSE_TIMES) } else { PAUSE_MIN };
+        wanted.max(least).min(PAUSE_MAX)
     }
 
-    /// The age at which an object is removed. With a feed, the margin is only as long as this store needs it.
-    fn removed_after(self, inner: &Inner) -> Duration {
-        let log = inner.store.abilities().change_log.filter(|_| self.has_feed);
-        self.age_max.saturating_add(log.map_or(MARGIN, |log| log.delay() * 2))
+    /// How long an object stays after it has expired. With a feed, the margin is only as long as this store needs it.
+    fn margin(self, inner: &Inner) -> Duration {
+        inner.store.abilities().change_log.filter(|_| self.has_feed).map_or(MARGIN, |log| log.delay() * 2)
+    }
+}
+
+/// What a search has found, and what it has cost.
+#[derive(Default)]
+struct Tally {
+    took: Duration,
+    /// The part of that time in which the search gave way to other work.
+    rested: Duration,
+    kept: u32,
+    removed: u32,
+    /// The time until the next object is due. It is zero if some were removed, because more are then likely.
+    next_removal_in: Duration,
+}
+
+impl Tally {
+    /// Counts an object that is due after this time, or has been removed if the time is zero.
+    fn count(&mut self, due_in: Duration) {
+        let count = if due_in.is_zero() { &mut self.removed } else { &mut self.kept };
+        *count = count.saturating_add(1);
+        self.next_removal_in = self.next_removal_in.min(due_in);
+    }
+
+    /// Removals do not lengthen the pause. Otherwise, a growing backlog would be searched less and less often.
+    fn share_kept(&self) -> f64 {
+        f64::from(self.kept) / (f64::from(self.kept) + f64::from(self.removed)).max(1.0)
+    }
+
+    fn idle_pause(&self) -> Duration {
+        self.took.saturating_sub(self.rested).mul_f64(self.share_kept() * DEADLINE_PAUSE_TIMES)
     }
 }
 
 /// Starts the task. It ends when the result is dropped.
 pub(in crate::engine) fn start(inner: &Arc<Inner>) -> AbortOnDropHandle<()> {
-    let lanes = [Lane::NoFeed, Lane::ShortLived, Lane::LongLived]
+    let lanes = [Lane::NoFeed, Lane::ShortLived, Lane::LongLived, Lane::Deadlines, Lane::DeadlinesWithFeed]
         .map(|lane| run(Arc::downgrade(inner), inner.buckets.changes(), lane));
     AbortOnDropHandle::new(task::spawn("the removal of expired objects", async { drop(join_all(lanes).await) }))
 }
@@ -107,24 +150,24 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>, lane: Lane) {
             .filter_map(|(_, props)| Schedule::of(&inner, &props).filter(|it| it.lane() == lane))
             .collect_tree();
         let now = Instant::now();
-        let first = |schedule: Schedule| now + schedule.pause(Duration::ZERO).min(PAUSE_MIN);
+        let first = |schedule: Schedule| now + schedule.pause(&Tally::default()).min(PAUSE_MIN);
         due_at = schedules.into_iter().map(|it| (it, due_at.get(&it).copied().unwrap_or(first(it)))).collect_tree();
         let due: BTreeSet<_> =
             due_at.iter().filter(|(_, at)| **at <= now).map(|(schedule, _)| *schedule).collect_tree();
-        let mut searched_for = Duration::ZERO;
+        let mut tally = Tally { next_removal_in: Duration::MAX, ..Tally::default() };
         if !due.is_empty()
             && let Some(pacer) = inner.removers.begin().await
         {
-            let mut search = Search { inner: &inner, due: &due, pacer, failure: None };
+            let mut search = Search { inner: &inner, due: &due, pacer, tally: &mut tally, failure: None };
             let began = Instant::now();
             search.all().await;
-            searched_for = began.elapsed();
+            search.tally.took = began.elapsed();
             if let Some(error) = search.failure.filter(|error| !is_final(error)) {
                 tracing::warn!(target: "ombak::engine::expirer", %error, "some expired objects could not be removed");
             }
         }
         drop(inner);
-        due_at.extend(due.into_iter().map(|schedule| (schedule, Instant::now() + schedule.pause(searched_for))));
+        due_at.extend(due.into_iter().map(|schedule| (schedule, Instant::now() + schedule.pause(&tally))));
         if !rest.is_zero() {
             tokio::time::sleep(rest).await;
         }
@@ -147,19 +190,23 @@ struct Search<'a> {
     /// The schedules of the buckets that are searched.
     due: &'a BTreeSet<Schedule>,
     pacer: RemovalPacer,
+    tally: &'a mut Tally,
     failure: Option<EngineError>,
 }
 
 impl Search<'_> {
     async fn all(&mut self) {
         let is_due = |props: &BucketProps| Schedule::of(self.inner, props).is_some_and(|it| self.due.contains(&it));
-        let all = self.inner.buckets.all_props().into_iter();
-        let types: BTreeSet<_> = all.filter(|(_, props)| is_due(props)).map(|(name, _)| name).collect_tree();
+        let mut all = self.inner.buckets.all_props();
+        all.retain(|(_, props)| is_due(props));
+        // A tombstone has no deadline.
+        let has_ttl = all.iter().any(|(_, props)| self.inner.expiry(props).ttl.is_some());
+        let types: BTreeSet<_> = all.into_iter().map(|(name, _)| name).collect_tree();
         for bucket_type in types {
             let searched = self.bucket_type(&bucket_type).await;
             self.note(searched);
         }
-        if self.inner.options.delete_mode == DeleteMode::Keep {
+        if has_ttl && self.inner.options.delete_mode == DeleteMode::Keep {
             let searched = self.tombstones().await;
             self.note(searched);
         }
@@ -176,19 +223,47 @@ impl Search<'_> {
                 self.note(searched);
             }
             after = Some(last);
-            self.inner.removers.rest(&mut self.pacer, 0, 0).await;
+            self.rest(0, 0).await;
         }
     }
 
     async fn bucket(&mut self, bucket: BucketName) -> Result<(), EngineError> {
         let mut after = None;
         while self.is_due(&bucket) {
-            let keys = self.inner.store.keys(&bucket, after.as_ref(), PAGE_NAMES, &mut Receipt::default()).await?;
+            let mut keys = self.inner.store.keys(&bucket, after.as_ref(), PAGE_NAMES, &mut Receipt::default()).await?;
             let Some(last) = keys.last().cloned() else { break };
+            self.drop_live_keys(&bucket, &mut keys).await;
             self.page(keys.into_iter().map(|key| ObjectName { bucket: bucket.clone(), key }).collect()).await;
             after = Some(last);
         }
         Ok(())
+    }
+
+    /// Leaves out the keys that are not due, if the store can check a whole page at once.
+    async fn drop_live_keys(&mut self, bucket: &BucketName, keys: &mut Vec<Bytes>) {
+        let inner = self.inner;
+        let Some((ages, schedule)) = inner.store.abilities().ages.zip(Schedule::of_bucket(inner, bucket)) else {
+            return;
+        };
+        let (expiry, mut receipt) = (inner.expiry_in(bucket), Receipt::default());
+        let lifetimes = ages.lifetimes(bucket, &mut keys.iter().map(|key| &key[..]), &expiry, &mut receipt);
+        // If an object is damaged, each key is checked separately.
+        let Ok(lifetimes) = lifetimes.await else { return };
+        let (mut lifetimes, cutoff) =
+            (lifetimes.into_iter(), inner.clock.wall().saturating_sub(schedule.margin(inner)));
+        keys.retain(|_| {
+            let due_in = due_in(lifetimes.next().flatten(), cutoff);
+            if !due_in.is_zero() {
+                self.tally.count(due_in);
+            }
+            due_in.is_zero()
+        });
+    }
+
+    async fn rest(&mut self, removed: usize, kept: usize) {
+        let began = Instant::now();
+        self.inner.removers.rest(&mut self.pacer, removed, kept).await;
+        self.tally.rested += began.elapsed();
     }
 
     /// No listing has deleted objects, and nothing else removes their tombstones.
@@ -208,14 +283,16 @@ impl Search<'_> {
     /// Removes the expired ones of these objects.
     async fn page(&mut self, names: Vec<ObjectName>) {
         let inner = self.inner;
-        inner.removers.rest(&mut self.pacer, 0, 0).await;
+        self.rest(0, 0).await;
         for together in names.chunks(AGES_TOGETHER) {
             let mut removed = 0;
             for outcome in join_all(together.iter().map(|name| sweep(inner, name))).await {
-                removed += usize::from(matches!(outcome, Ok(true)));
+                let due_in = *outcome.as_ref().unwrap_or(&Duration::MAX);
+                removed += usize::from(due_in.is_zero());
+                self.tally.count(due_in);
                 self.note(outcome.map(drop));
             }
-            inner.removers.rest(&mut self.pacer, removed, together.len() - removed).await;
+            self.rest(removed, together.len() - removed).await;
         }
     }
 
@@ -231,22 +308,43 @@ impl Search<'_> {
     }
 }
 
-/// Removes an object if it has been expired for longer than the margin. Returns whether it had been.
-async fn sweep(inner: &Inner, name: &ObjectName) -> Result<bool, EngineError> {
-    let age_max = || Schedule::of_bucket(inner, &name.bucket).map(|schedule| schedule.removed_after(inner));
-    let Some(before) = age_max() else { return Ok(false) };
-    if inner.is_younger(name, before, &mut Receipt::default()).await? {
-        return Ok(false);
+/// The time until an object may be removed. `cutoff` is the current time minus the margin.
+fn due_in(lifetime: Option<Lifetime>, cutoff: Duration) -> Duration {
+    lifetime.map_or(Duration::ZERO, |it| it.renewable_until().map_or(Duration::MAX, |end| end.saturating_sub(cutoff)))
+}
+
+/// Removes an object if it has been expired for longer than the margin. Otherwise, returns the time until then.
+async fn sweep(inner: &Inner, name: &ObjectName) -> Result<Duration, EngineError> {
+    let rule = || Some((inner.expiry_in(&name.bucket), Schedule::of_bucket(inner, &name.bucket)?.margin(inner)));
+    let Some((expiry, margin)) = rule() else { return Ok(Duration::MAX) };
+    let (demand, cutoff) = (inner.majority_in(&name.bucket), inner.clock.wall().saturating_sub(margin));
+    let due_in = due_in(inner.lifetime(name, &expiry, demand, &mut Receipt::default()).await?, cutoff);
+    if !due_in.is_zero() {
+        return Ok(due_in);
     }
     match inner.consult_datacenters(name).await {
         // The unreachable datacenter may have renewed the object. A later search decides.
-        Err(error) if Cause::of(&error) == Some(Cause::DatacenterUnreachable) => return Ok(false),
+        Err(error) if Cause::of(&error) == Some(Cause::DatacenterUnreachable) => return Ok(Duration::MAX),
         consulted => consulted?,
     }
-    let demand = inner.majority_in(&name.bucket);
     let _permit = inner.uncounted_permit(name, 0, demand.timeout).await?;
     // The property may have changed meanwhile, also at another server.
     inner.buckets.catch_up().await;
-    let Some(age_max) = age_max() else { return Ok(false) };
-    inner.remove_expired(name, age_max, demand).await.map(|()| true)
+    let Some((expiry, margin)) = rule() else { return Ok(Duration::MAX) };
+    inner.remove_expired(name, (&expiry, margin), demand).await.map(|()| Duration::ZERO)
+}
+
+#[cfg(test)]
+#[test]
+fn with_deadlines_the_pause_depends_on_the_live_objects_and_the_next_removal() {
+    let pauses = |kept: u32, removed: u32, next_removal_s| {
+        let work = Duration::from_micros(2) * (kept + removed);
+        let next_removal_in = Duration::from_secs(next_removal_s);
+        let tally = Tally { took: work * 4, rested: work * 3, kept, removed, next_removal_in };
+        [false, true].map(|has_feed| Schedule { age_max: None, has_feed }.pause(&tally).as_secs())
+    };
+    assert_eq!(pauses(10, 0, 3600), [60, 1]);
+    assert_eq!(pauses(1_000_000, 0, 3600), [200, 200]);
+    assert_eq!(pauses(1_000_000, 0, 50), [200, 50]);
+    assert_eq!(pauses(1_000_000, 3_000_000, 0), [200, 32]);
 }

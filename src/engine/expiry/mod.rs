@@ -11,12 +11,12 @@ use super::clock::{WallClock, wall_clock};
 use super::{Engine, EngineError, Inner, ObjectPermit};
 use crate::domain::delta::Delta;
 use crate::domain::dot::Time;
-use crate::domain::expiry;
+use crate::domain::expiry::{self, Expiry};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::props::BucketProps;
-use crate::domain::selection::{LiveCells, Selection};
-use crate::store::{Demand, Seen};
-use crate::support::receipt::{Cause, Receipt};
+use crate::domain::selection::LiveCells;
+use crate::store::{Demand, ObjectState, Seen};
+use crate::support::receipt::{Cause, Receipt, StoreError};
 
 /// How an engine lets objects expire. By default, only the properties of a bucket make them.
 #[derive(Clone)]
@@ -39,29 +39,65 @@ impl Default for ExpiryOptions {
 impl Engine {
     /// The age after which the objects of a bucket expire, by its property or by the default.
     pub(crate) fn age_max(&self, props: &BucketProps) -> Option<Duration> {
-        self.inner.age_max(props)
+        self.inner.expiry(props).ttl
+    }
+
+    /// The last moment at which an object is alive, since 1970. `None` if it never expires or does not exist.
+    pub(crate) async fn expires_at(
+        &self,
+        name: &ObjectName,
+        receipt: &mut Receipt,
+    ) -> Result<Option<Duration>, EngineError> {
+        Ok(self.inner.read_end(name, &self.inner.expiry_in(&name.bucket), receipt).await?)
     }
 }
 
 impl Inner {
-    /// The age after which the objects of a bucket expire, if they do.
-    pub(super) fn age_max(&self, props: &BucketProps) -> Option<Duration> {
-        Some(props.expire_after().unwrap_or(self.expire_after_default)).filter(|age| !age.is_zero())
+    /// How the objects of a bucket expire.
+    #[inline]
+    pub(super) fn expiry(&self, props: &BucketProps) -> Expiry {
+        Expiry::of(props, self.expire_after_default)
     }
 
     /// The same for the present properties of a bucket.
-    pub(super) fn age_max_in(&self, bucket: &BucketName) -> Option<Duration> {
-        self.age_max(&*self.buckets.props(bucket)?)
+    pub(super) fn expiry_in(&self, bucket: &BucketName) -> Expiry {
+        self.buckets.props(bucket).map_or_else(Expiry::off, |props| self.expiry(&props))
     }
 
-    /// Whether an object with these cells has expired. They must have all that [`Selection::values`] selects.
-    pub(super) fn has_expired(&self, props: &BucketProps, values: &LiveCells) -> bool {
-        self.age_max(props).is_some_and(|age_max| expiry::has_expired(values, age_max, self.clock.wall()))
+    /// Whether an object with this [end](Expiry::end) has expired.
+    #[inline]
+    pub(super) fn has_passed(&self, end: Option<Duration>) -> bool {
+        end.is_some_and(|end| self.clock.wall() > end)
     }
 
-    /// The result of a read of [`Selection::values`], or nothing if the object has expired.
-    pub(super) fn unexpired(&self, props: &BucketProps, seen: Seen) -> Seen {
-        if self.has_expired(props, &seen.cells) { Seen::default() } else { seen }
+    /// Whether an object with these cells has expired. They must include [`Expiry::selections`].
+    #[inline]
+    pub(super) fn has_expired(&self, expiry: &Expiry, cells: &LiveCells) -> bool {
+        self.has_passed(expiry.end(cells))
+    }
+
+    /// The result of a read, or nothing if `end` has passed.
+    pub(super) fn unexpired(&self, end: Option<Duration>, seen: Seen) -> Seen {
+        if self.has_passed(end) { Seen::default() } else { seen }
+    }
+
+    /// [Inspects](crate::store::Store::inspect) an object, and also returns its end. An expired object has no values.
+    pub(super) async fn inspect_unexpired(
+        &self,
+        name: &ObjectName,
+        props: &BucketProps,
+        receipt: &mut Receipt,
+    ) -> Result<(ObjectState, Option<Duration>), StoreError> {
+        let expiry = self.expiry(props);
+        // An inspection lacks registers and the metadata of large values. The deadline is read first, because a later
+        // read could find a new object in the place of an expired one.
+        let by_deadline =
+            if expiry.has_deadlines() { Some(self.read_end(name, &expiry, receipt).await?) } else { None };
+        let had_passed = by_deadline.map(|end| self.has_passed(end));
+        let state = self.store.inspect(name, self.majority_of(props), receipt).await?;
+        let end = by_deadline.unwrap_or_else(|| expiry.end(&state.values.cells));
+        let has_passed = had_passed.unwrap_or_else(|| self.has_passed(end));
+        Ok(if has_passed { (ObjectState { values: Seen::default(), ..state }, None) } else { (state, end) })
     }
 
     /// Takes the [permit](Self::bare_permit) for a write, and removes the object if it has expired. So the write finds
@@ -77,38 +113,40 @@ impl Inner {
         demand: Demand,
     ) -> Result<ObjectPermit<'_>, EngineError> {
         let permit = self.bare_permit(name, brought_bytes, demand.timeout).await?;
-        if let Some(age_max) = self.age_max(props) {
+        let expiry = self.expiry(props);
+        if expiry.is_on() {
             // The future is large, and most writes do not need it.
-            Box::pin(self.remove_expired(name, age_max, demand)).await?;
+            Box::pin(self.remove_expired(name, (&expiry, Duration::ZERO), demand)).await?;
         }
         Ok(permit)
     }
 
-    /// Removes an object if it is older than `age_max`. The caller holds a permit for it.
+    /// Removes an object if it has been expired for longer than `margin`. The caller holds a permit for it.
     pub(super) async fn remove_expired(
         &self,
         name: &ObjectName,
-        age_max: Duration,
+        (expiry, margin): (&Expiry, Duration),
         demand: Demand,
     ) -> Result<(), EngineError> {
-        let is_conditional = demand.is_conditional;
+        // An update does not renew a deadline, so it would vanish with an expired map that stays.
+        let must_remove = demand.is_conditional || expiry.register().is_some();
         // What is removed depends on what was read, so both must meet.
         let demand = Demand { level: demand.level.at_least_majority(), is_conditional: false, ..demand };
         // Where an age costs less than the object, it comes first.
         if self.store.abilities().ages.is_some() {
-            let written = self.last_write(name, demand, &mut Receipt::default()).await?;
-            if written.is_none() || expiry::is_alive(written, age_max, self.clock.wall()) {
+            let lifetime = self.lifetime(name, expiry, demand, &mut Receipt::default()).await?;
+            if lifetime.is_none_or(|it| it.is_alive(self.clock.wall().saturating_sub(margin))) {
                 return Ok(());
             }
         }
         let known_until = self.store.abilities().datacenters.map(|datacenters| datacenters.complete_until(name));
-        if self.remove_if_certain(name, age_max, known_until, demand).await? {
+        if self.remove_if_certain(name, (expiry, margin), known_until, demand).await? {
             return Ok(());
         }
         match self.consult_datacenters(name).await {
-            Ok(()) => self.remove_if_certain(name, age_max, None, demand).await.map(drop),
+            Ok(()) => self.remove_if_certain(name, (expiry, margin), None, demand).await.map(drop),
             // The unreachable datacenter may have renewed the object, so it stays.
-            Err(error) if !is_conditional && Cause::of(&error) == Some(Cause::DatacenterUnreachable) => Ok(()),
+            Err(error) if !must_remove && Cause::of(&error) == Some(Cause::DatacenterUnreachable) => Ok(()),
             Err(error) => Err(error.into()),
         }
     }
@@ -117,24 +155,23 @@ impl Inner {
     async fn remove_if_certain(
         &self,
         name: &ObjectName,
-        age_max: Duration,
+        (expiry, margin): (&Expiry, Duration),
         known_until: Option<Time>,
         demand: Demand,
     ) -> Result<bool, EngineError> {
         let mut is_certain = true;
         let resolve = |seen: LiveCells| {
-            if !expiry::has_expired(&seen, age_max, self.clock.wall()) {
-                return Ok(None);
-            }
+            let expired = expiry.lifetime(&seen).filter(|it| !it.is_alive(self.clock.wall().saturating_sub(margin)));
+            let Some(renewable_until) = expired.and_then(|it| it.renewable_until()) else { return Ok(None) };
             is_certain =
-                known_until.is_none_or(|time| expiry::has_expired(&seen, age_max, Duration::from_micros(time.0)));
+                known_until.is_none_or(|time| Duration::from_micros(time.0).saturating_sub(margin) > renewable_until);
             if !is_certain {
                 return Ok(None);
             }
             Ok(Some(Delta { dot: self.clock.draw()?, puts: Vec::new(), floors: expiry::floors_over(&seen) }))
         };
         // The object is gone with this write or without it, and no later write is durable before it.
-        if self.update(name, Selection::values(), demand, &mut Receipt::default(), resolve).await? {
+        if self.update(name, expiry.selections(), demand, &mut Receipt::default(), resolve).await? {
             self.objects_expired.fetch_add(1, Ordering::Relaxed);
         }
         Ok(is_certain)

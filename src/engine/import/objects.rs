@@ -55,9 +55,10 @@ impl Engine {
         &self.inner.options
     }
 
-    /// Whether an object of this bucket that was last written at this time has expired.
-    pub(crate) fn is_past_expiry(&self, bucket: &BucketName, written: Duration) -> bool {
-        self.inner.age_max_in(bucket).is_some_and(|age_max| self.inner.clock.wall().saturating_sub(written) > age_max)
+    /// Whether an object of Riak would already have expired in this bucket.
+    pub(crate) fn is_past_expiry(&self, bucket: &BucketName, object: &RiakObject) -> bool {
+        let expiry = self.inner.expiry_in(bucket);
+        expiry.is_on() && self.inner.has_passed(object.expires_at(&expiry))
     }
 
     /// Copies an object that has passed [`EngineOptions::check_import`], if the verdict says so or if it `overwrites`.
@@ -79,11 +80,15 @@ impl Engine {
         let size_bytes = cells.iter().map(Cell::size_bytes).chain(siblings.iter().map(of_sibling)).sum();
         let large = inner.large.permit(size_bytes > LARGE_BYTES_MIN, size_bytes, demand.timeout).await?;
         let _permit = inner.permit(name, &props, size_bytes, demand).await?;
+        let expiry = inner.expiry(&props);
+        let has_deadline =
+            expiry.map_deadline(cells).is_some() || siblings.iter().any(|it| expiry.version(it).deadline.is_some());
         let mut record = inner.record(name, receipt).await?;
         if let Some(record) = &mut record
             && !record.is_written_here
             && matches!(record.last, Last::Copied(digest) if digest != arrival.digest)
-            && self.is_past_expiry(&name.bucket, Duration::from_micros(record.written.0))
+            && !has_deadline
+            && inner.has_passed(expiry.by_ttl(Duration::from_micros(record.written.0)).end)
         {
             // The last copy has expired. So its absence does not show that a client has removed it.
             record.last = Last::Removed;

@@ -158,7 +158,7 @@ impl Feed {
         Ok(state.and_then(|state| {
             let encoded = (self.encode)(&self.name, &state);
             // The states of a large object look alike.
-            let is_news = is_changed && matches!(state, State::Large(_));
+            let is_news = is_changed && matches!(state, State::Large(..));
             (is_news || told.borrow().as_ref().ok() != Some(&encoded)).then_some(encoded)
         }))
     }
@@ -193,7 +193,7 @@ impl Feed {
             }
             // Other servers write without telling, and objects expire without a write. A store with a budget has no others.
             let is_shared = inner.store.record_changes().is_some() && inner.store.write_budget().is_none();
-            if is_shared || inner.age_max_in(&self.name.bucket).is_some() {
+            if is_shared || inner.expiry_in(&self.name.bucket).is_on() {
                 return true;
             }
         }

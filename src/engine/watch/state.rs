@@ -1,5 +1,7 @@
 //! What a watcher learns of an object: all of a small one, and of a large one only that it has changed.
 
+use std::time::Duration;
+
 use crate::domain::content::Content;
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::value::{Full, Part, ValueBuilder, ValueSink};
@@ -7,7 +9,7 @@ use crate::domain::datatype::{DataType, Value};
 use crate::domain::dot::Dot;
 use crate::domain::key::ObjectName;
 use crate::domain::object_size::content_bytes;
-use crate::engine::{Engine, EngineError, ObjectView};
+use crate::engine::{Engine, EngineError, ExpiringView};
 use crate::store::Seen;
 use crate::support::receipt::{Cause, Receipt};
 
@@ -20,8 +22,9 @@ const PART_BYTES: usize = 8;
 pub(crate) enum State {
     Absent,
     /// The value is that of the data type, if the view has one.
-    Small(ObjectView, Value),
-    Large(Option<DataType>),
+    Small(ExpiringView, Value),
+    /// The time is when the object expires.
+    Large(Option<DataType>, Option<Duration>),
 }
 
 /// Changes with every write, and with the properties that decide what a client sees. Where several servers write, it changes again when the write is known to be complete.
@@ -31,6 +34,7 @@ pub(in crate::engine) struct Stamp {
     dots: Vec<Dot>,
     has_data_type: bool,
     plain_bytes: usize,
+    expires_at: Option<Duration>,
     /// The values that are shown.
     shown: Vec<Dot>,
 }
@@ -43,8 +47,8 @@ impl Engine {
         receipt: &mut Receipt,
     ) -> Result<Stamp, EngineError> {
         let props = self.plain_props(&name.bucket)?;
-        let state = self.inner.store.inspect(name, self.inner.majority_of(&props), receipt).await?;
-        let Seen { cells, context } = self.inner.unexpired(&props, state.values);
+        let (state, expires_at) = self.inner.inspect_unexpired(name, &props, receipt).await?;
+        let Seen { cells, context } = state.values;
         let view = self.view_of(name, &props, &cells, context);
         Ok(Stamp {
             dots: cells.all().iter().map(|cell| cell.dot).collect(),
@@ -52,6 +56,7 @@ impl Engine {
             plain_bytes: plain_bytes(&view.siblings),
             shown: view.siblings.iter().map(|(dot, _)| *dot).collect(),
             context: view.context,
+            expires_at,
         })
     }
 
@@ -68,7 +73,7 @@ impl Engine {
         }
         let data_type = self.content_data_type(name)?;
         let Some(bytes_left) = SMALL_BYTES_MAX.checked_sub(stamp.plain_bytes) else {
-            return Ok(State::Large(stamp.has_data_type.then_some(data_type)));
+            return Ok(State::Large(stamp.has_data_type.then_some(data_type), stamp.expires_at));
         };
         let mut value = SmallValue { builder: ValueBuilder::new(data_type), bytes_left };
         // Only a large object needs memory from the budget.
@@ -79,12 +84,12 @@ impl Engine {
             Ok(view) if view.is_deleted() => Ok(State::Absent),
             // It has grown since the stamp.
             Ok(view) if plain_bytes(&view.siblings) > stamp.plain_bytes + value.bytes_left => {
-                Ok(State::Large(view.typed.map(|typed| typed.data_type)))
+                Ok(State::Large(view.typed.map(|typed| typed.data_type), view.expires_at))
             }
             Ok(view) => Ok(State::Small(view, value.builder.finish())),
-            Err(EngineError::ValueTooLarge) => Ok(State::Large(Some(data_type))),
+            Err(EngineError::ValueTooLarge) => Ok(State::Large(Some(data_type), stamp.expires_at)),
             Err(EngineError::Store(error)) if Cause::of(&error) == Some(Cause::NoMemory) => {
-                Ok(State::Large(stamp.has_data_type.then_some(data_type)))
+                Ok(State::Large(stamp.has_data_type.then_some(data_type), stamp.expires_at))
             }
             Err(error) => Err(error),
         }

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::change_rows::{self as rows, BUCKET_SHARDS, ENTRY_SHARDS, minute_of, position_at, start_of, time_at};
 use super::database::{Row, Slice};
+use super::lease::Feature;
 use super::reads::Reader;
 use super::records::RecordKeeper;
 use super::requests::{Effort, Merged, READ_TIME, Requests, Stream};
@@ -189,7 +190,7 @@ impl ChangeLog for SharedLog {
     }
 
     fn has_old_writers(&self) -> StoreFuture<'_, bool> {
-        Box::pin(async { self.reader.leases.has_old_holders().await.map_err(|error| error.told(true)) })
+        Box::pin(async { self.reader.leases.has_old_holders(Feature::Feeds).await.map_err(|error| error.told(true)) })
     }
 
     fn delay(&self) -> Duration {

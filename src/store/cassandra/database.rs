@@ -343,6 +343,12 @@ pub trait Database: Send + Sync + 'static {
         None
     }
 
+    /// Like [`topology`](Self::topology), but also if each write waits for all datacenters.
+    #[doc(hidden)]
+    fn writing_datacenters(&self) -> Option<&dyn Topology> {
+        self.topology()
+    }
+
     /// Whether servers write in another datacenter too, although the configuration allows only one.
     #[doc(hidden)]
     fn has_datacenter_conflict(&self) -> bool {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::clock::{Clock, later, until};
 use super::clock_check::ClockCheck;
-use super::database::{Database, DatabaseError, Slot};
+use super::database::{Database, DatabaseError, Replicas, Slot};
 use super::precautions::{Precaution, Precautions};
 use super::write_order::Flights;
 use crate::domain::dot::{ActorId, Dot, Time};
@@ -25,9 +25,18 @@ const LAST_PART: u32 = 15;
 /// The holder of a retired slot. The numbers of processes are random, so none has this one.
 pub(super) const RETIRED: u128 = 0;
 
-/// The first bytes of a holder that makes the entries of change feeds. Those of 0.2.0 are all random.
-const KNOWS_FEEDS: u128 = (u32::from_be_bytes(*b"feed") as u128) << 96;
-const RANDOM_BITS: u128 = u128::MAX >> 32;
+/// The first bytes of a holder, which show the features of its release. The other bytes are random.
+const HOLDER_PREFIX: u128 = (u64::from_be_bytes(*b"feedtime") as u128) << 64;
+const RANDOM_BITS: u128 = u128::MAX >> 64;
+
+/// A feature that all servers must have. The number is how many bits of [`HOLDER_PREFIX`] such a server writes.
+#[derive(Clone, Copy)]
+pub(super) enum Feature {
+    /// Release 0.2.0 lacks this.
+    Feeds = 32,
+    /// Releases up to 0.4.0 lack this.
+    Deadlines = 64,
+}
 
 /// A server that journals its writes for other datacenters sets slot versions to multiples of this. Other servers add one.
 pub(super) const JOURNALING_STEP: u64 = 1 << 20;
@@ -195,7 +204,7 @@ impl Leases {
     }
 
     fn holder(&self) -> u128 {
-        KNOWS_FEEDS | self.options.holder & RANDOM_BITS
+        HOLDER_PREFIX | self.options.holder & RANDOM_BITS
     }
 
     /// Changes the slot of a lease. Returns its new version, or `None` if this server no longer holds the slot.
@@ -272,16 +281,32 @@ impl Leases {
         })
     }
 
-    /// Whether a server that does not know change feeds has a lease.
-    pub(super) async fn has_old_holders(&self) -> Result<bool, DatabaseError> {
+    /// Whether a server without this feature has a lease in this datacenter.
+    pub(super) async fn has_old_holders(&self, feature: Feature) -> Result<bool, DatabaseError> {
         for number in 0..self.options.slots_max {
-            let Some(Slot { holder, bound, .. }) = self.database.slot(number).await? else { break };
-            let is_old = holder.is_some_and(|holder| holder != RETIRED && holder & !RANDOM_BITS != KNOWS_FEEDS);
-            if is_old && self.clock.wall() <= later(bound, self.options.clock_skew_max) {
+            let Some(slot) = self.database.slot(number).await? else { break };
+            if self.is_held_without(&slot, feature) {
                 return Ok(true);
             }
         }
         Ok(false)
+    }
+
+    /// The same for the other datacenters, if they accept writes.
+    pub(super) async fn has_old_remote_holders(&self, feature: Feature) -> Result<bool, DatabaseError> {
+        let Some(topology) = self.database.writing_datacenters() else { return Ok(false) };
+        for datacenter in topology.others() {
+            let slots = topology.slots(&datacenter, Some(Replicas::EachQuorum)).await?;
+            if slots.iter().any(|slot| self.is_held_without(slot, feature)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn is_held_without(&self, slot: &Slot, feature: Feature) -> bool {
+        let is_old = |holder: u128| holder != RETIRED && (holder ^ HOLDER_PREFIX).leading_zeros() < feature as u32;
+        slot.holder.is_some_and(is_old) && self.clock.wall() <= later(slot.bound, self.options.clock_skew_max)
     }
 
     /// A new actor. It is made of the number of the process, which is random, and of the slot.

@@ -88,7 +88,7 @@ use self::database::Database;
 use self::datacenters::{Datacenters, REQUIRED_READ_TIME};
 use self::entries::postings;
 use self::idempotency::key_table::{KeyTable, Reservation};
-use self::lease::{LeaseOptions, Leases};
+use self::lease::{Feature, LeaseOptions, Leases};
 use self::names::{NameOptions, Names};
 use self::pending::Marker;
 use self::progress::Progress;
@@ -101,7 +101,7 @@ use self::snapshot::AllObjects;
 use self::write_order::{Flight, Flights};
 use self::writes::{WriteOptions, Writer};
 use super::write_budget::WriteBudget;
-use crate::domain::cell::{CellKey, Path};
+use crate::domain::cell::{CellKey, Element, Path};
 use crate::domain::context::CausalContext;
 use crate::domain::delta::Delta;
 use crate::domain::dot::Time;
@@ -109,8 +109,8 @@ use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::{
-    Abilities, Demand, Fence, Grant, Layout, ObjectState, OpenObject, Records, Resolve, Seen, Snapshot, Store,
-    StoreBase, StoreFuture,
+    Abilities, Deadlines, Demand, Fence, Grant, Layout, ObjectState, OpenObject, Records, Resolve, Seen, Snapshot,
+    Store, StoreBase, StoreFuture,
 };
 use crate::support::receipt::{Cause, Receipt, StoreError};
 use crate::support::telemetry::measure::{DurableCounts, Measure};
@@ -548,6 +548,7 @@ impl StoreBase for CassandraStore {
             recovery: Some(&self.heartbeat),
             fence: self.writer.fence.get(),
             ages: None,
+            deadlines: Some(self),
             used_keys: Some(self),
             change_log: Some(&self.writer.changes),
             disk: None,
@@ -567,6 +568,33 @@ impl StoreBase for CassandraStore {
 
     fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
+    }
+}
+
+impl Deadlines for CassandraStore {
+    fn open_with<'a>(
+        &'a self,
+        name: &'a ObjectName,
+        register: &'a CellKey,
+        demand: Demand,
+        receipt: &'a mut Receipt,
+    ) -> StoreFuture<'a, OpenObject> {
+        Box::pin(async move {
+            let effort = self.effort(name, demand).await?;
+            let mut look = in_remote_store(self.reader.look(name, Some(&mut receipt.memory), effort)).await?;
+            in_remote_store(self.reader.add_to_values(name, &mut look, register, effort)).await?;
+            let (values, pages) = look.into_pages(self.reader.clone(), name, &Path::root(), None, time_to_read(demand));
+            Ok(OpenObject { values, pages })
+        })
+    }
+
+    fn has_old_servers(&self) -> StoreFuture<'_, bool> {
+        Box::pin(async {
+            let leases = &self.reader.leases;
+            let has_local = leases.has_old_holders(Feature::Deadlines).await.map_err(|error| error.told(true))?;
+            let remote = leases.has_old_remote_holders(Feature::Deadlines).await;
+            Ok(has_local || remote.map_err(|error| datacenters::unreachable(error.told(true)))?)
+        })
     }
 }
 
@@ -597,13 +625,19 @@ impl Store for CassandraStore {
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, Seen> {
         Box::pin(async move {
-            if *selections != Selection::values()[..] {
-                let found =
-                    in_remote_store(self.reader.find(name, selections, true, self.effort(name, demand).await?)).await?;
-                return Ok(Seen { cells: LiveCells::new(found.cells), ..Seen::default() });
-            }
             let effort = self.effort(name, demand).await?;
-            let look = in_remote_store(self.reader.look(name, Some(&mut receipt.memory), effort)).await?;
+            let register = match selections.strip_prefix(&Selection::values()[..]) {
+                Some([]) => None,
+                Some([Selection::Key(key)]) if key.element == Element::Register => Some(key),
+                _ => {
+                    let found = in_remote_store(self.reader.find(name, selections, true, effort)).await?;
+                    return Ok(Seen { cells: LiveCells::new(found.cells), ..Seen::default() });
+                }
+            };
+            let mut look = in_remote_store(self.reader.look(name, Some(&mut receipt.memory), effort)).await?;
+            if let Some(register) = register {
+                in_remote_store(self.reader.add_to_values(name, &mut look, register, effort)).await?;
+            }
             Ok(Seen { cells: LiveCells::new(look.values), context: look.context })
         })
     }

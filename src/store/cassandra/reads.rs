@@ -160,6 +160,24 @@ impl Reader {
         }
     }
 
+    /// Adds the cells at one key of the content to the values of a look. Only a large object needs another request.
+    pub(super) async fn add_to_values(
+        &self,
+        name: &ObjectName,
+        look: &mut Look,
+        key: &CellKey,
+        effort: Effort,
+    ) -> Result<(), StoreError> {
+        if let Some(content) = &look.content {
+            look.values.extend(content.iter().filter(|cell| cell.key.is_same(key)).cloned());
+            return Ok(());
+        }
+        let selected = SelectedContent { paths: Vec::new(), places: vec![rows::content_place(key)] };
+        let writers: Vec<ActorId> = look.shown.writers_of_content().collect();
+        look.values.extend(self.find_content(&rows::partition(name), &selected, &writers, effort).await?);
+        Ok(())
+    }
+
     /// Lets a read begin again if it has missed chunks, as long as that is because their values were replaced.
     fn check_retry(&self, error: StoreError, attempts: &ChunkReads, effort: Effort) -> Result<(), StoreError> {
         if error != rows::INCOMPLETE_VALUE || attempts.count == LOOKS_MAX {

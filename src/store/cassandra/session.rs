@@ -467,6 +467,10 @@ impl Database for CassandraSession {
         if self.datacenters == Datacenters::Local { Some(self) } else { None }
     }
 
+    fn writing_datacenters(&self) -> Option<&dyn Topology> {
+        if self.datacenters == Datacenters::Single { None } else { Some(self) }
+    }
+
     fn has_datacenter_conflict(&self) -> bool {
         self.remote_writers.as_ref().is_some_and(RemoteWriters::exist)
     }

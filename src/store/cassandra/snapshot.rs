@@ -14,7 +14,7 @@ use crate::domain::cell::{Cell, Path, Payload};
 use crate::domain::dot::Time;
 use crate::domain::idempotency::UsedKey;
 use crate::domain::key::{BucketName, ObjectName};
-use crate::store::{OpenObject, Snapshot, StoreFuture};
+use crate::store::{OpenObject, RegisterOf, Snapshot, StoreFuture};
 use crate::support::budget::Allowance;
 use crate::support::join::join_all;
 use crate::support::receipt::{Cause, StoreError};
@@ -129,10 +129,22 @@ impl Snapshot for AllObjects {
     }
 
     fn next_within<'a>(&'a mut self, memory: &'a mut Allowance) -> StoreFuture<'a, Option<(ObjectName, OpenObject)>> {
+        self.next_with_deadline(memory, &|_| None)
+    }
+
+    fn next_with_deadline<'a>(
+        &'a mut self,
+        memory: &'a mut Allowance,
+        register_of: RegisterOf<'a>,
+    ) -> StoreFuture<'a, Option<(ObjectName, OpenObject)>> {
         Box::pin(async move {
-            while let Some((name, look)) = self.next_look(memory).await? {
+            while let Some((name, mut look)) = self.next_look(memory).await? {
                 // It may have been deleted since its name was read.
                 if look.values.iter().any(is_living) {
+                    if let Some(register) = register_of(&name.bucket) {
+                        let effort = self.reader.requests.quorum_within(READ_TIME);
+                        self.reader.add_to_values(&name, &mut look, &register, effort).await?;
+                    }
                     let (values, pages) = look.into_pages(self.reader.clone(), &name, &Path::root(), None, READ_TIME);
                     return Ok(Some((name, OpenObject { values, pages })));
                 }

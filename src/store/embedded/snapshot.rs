@@ -16,7 +16,7 @@ use crate::domain::cell::Path;
 use crate::domain::idempotency::UsedKey;
 use crate::domain::key::ObjectName;
 use crate::store::maps::{PartitionEntry, PartitionState};
-use crate::store::{OpenObject, Snapshot, StoreFuture, values_bytes};
+use crate::store::{OpenObject, RegisterOf, Snapshot, StoreFuture, values_bytes};
 use crate::support::budget::Allowance;
 use crate::support::receipt::StoreError;
 
@@ -43,14 +43,19 @@ impl EmbeddedSnapshot {
         Self { view, names, map_entries, used_keys, read, _lock: lock }
     }
 
-    async fn read_object(&mut self, memory: &mut Allowance) -> Result<Option<(ObjectName, OpenObject)>, StoreError> {
+    async fn read_object(
+        &mut self,
+        memory: &mut Allowance,
+        register_of: RegisterOf<'_>,
+    ) -> Result<Option<(ObjectName, OpenObject)>, StoreError> {
         let Some((row, value)) = self.names.next_uncounted()? else { return Ok(None) };
         let (key, value) = row_value::open(&row, value)?;
         let header = Header::decode(value)?;
         memory.make_room(header.values_bytes()).await?;
-        let object = opened(&self.view, &header, Path::root(), None)?;
+        let name = row_key::parse_name(&key)?;
+        let object = opened(&self.view, &header, (Path::root(), None), register_of(&name.bucket).as_ref())?;
         memory.take(values_bytes(&object.values)).await?;
-        Ok(Some((row_key::parse_name(&key)?, object)))
+        Ok(Some((name, object)))
     }
 
     fn read_map_entry(&mut self) -> Result<Option<PartitionEntry>, StoreError> {
@@ -71,11 +76,19 @@ impl EmbeddedSnapshot {
 
 impl Snapshot for EmbeddedSnapshot {
     fn next(&mut self) -> StoreFuture<'_, Option<(ObjectName, OpenObject)>> {
-        Box::pin(async { self.read_object(&mut Allowance::default()).await })
+        Box::pin(async { self.next_within(&mut Allowance::default()).await })
     }
 
     fn next_within<'a>(&'a mut self, memory: &'a mut Allowance) -> StoreFuture<'a, Option<(ObjectName, OpenObject)>> {
-        Box::pin(self.read_object(memory))
+        self.next_with_deadline(memory, &|_| None)
+    }
+
+    fn next_with_deadline<'a>(
+        &'a mut self,
+        memory: &'a mut Allowance,
+        register_of: RegisterOf<'a>,
+    ) -> StoreFuture<'a, Option<(ObjectName, OpenObject)>> {
+        Box::pin(self.read_object(memory, register_of))
     }
 
     fn records(&mut self) -> StoreFuture<'_, Vec<(Bytes, Bytes)>> {

@@ -29,14 +29,15 @@ use crate::domain::atomix::{Change, KeyPage, MapEntry, MapKey, PageLimits, Parti
 use crate::domain::cell::{CellKey, Path};
 use crate::domain::delta::Delta;
 use crate::domain::dot::{ActorId, Time};
+use crate::domain::expiry::{Expiry, Lifetime};
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::maps::{MapDelta, MapStore, PartitionState, Tombstone};
 use crate::store::write_budget::WriteBudget;
 use crate::store::{
-    Abilities, Ages, Demand, Fence, Grant, ObjectState, OpenObject, Records, Resolve, SECURITY_RECORD, Seen, Snapshot,
-    Store, StoreBase, StoreFuture, TombstonePage, values_bytes,
+    Abilities, Ages, Deadlines, Demand, Fence, Grant, ObjectState, OpenObject, Records, Resolve, SECURITY_RECORD, Seen,
+    Snapshot, Store, StoreBase, StoreFuture, TombstonePage, values_bytes,
 };
 use crate::support::receipt::watermark::LogPosition;
 use crate::support::receipt::{Receipt, StoreError};
@@ -49,8 +50,8 @@ use crate::support::telemetry::work::{self, Work};
 /// A grant goes this far beyond the needed time, in microseconds. With relaxed durability, the clock continues after
 /// the last grant when the server has crashed. So it may be ahead of the wall clock by this much.
 pub(super) const GRANTED_US: u64 = 10_000_000;
-/// So many writes at a time may load old plain values of more than so many bytes. They do not ask the budget for
-/// answers, since that would make them wait for readers.
+/// So many writes and expiry checks at a time may load plain values of more than so many bytes. They do not ask the
+/// budget for answers, since that would make them wait for readers.
 pub(super) const LARGE_REPLACEMENTS_MAX: usize = 2;
 const LARGE_REPLACED_BYTES: usize = 1024 * 1024;
 const HELD: &str = "the disk is full again. A backup or export that was running the last time the disk filled up is \
@@ -155,6 +156,25 @@ impl EmbeddedStore {
         receipt.note(&self.commits.watermarks, view.seen());
         let (object, cells) = found?;
         Ok((Found { view, object }, cells))
+    }
+
+    /// Does the work of [`Store::open_object`] and [`Deadlines::open_with`].
+    async fn open_within_memory(
+        &self,
+        name: &ObjectName,
+        place: (Path, Option<CellKey>),
+        register: Option<&CellKey>,
+        receipt: &mut Receipt,
+    ) -> Result<OpenObject, StoreError> {
+        loop {
+            let (name, place, register, room) = (name.clone(), place.clone(), register.cloned(), receipt.memory.room());
+            let found =
+                self.read_with(receipt, move |view| read::open(view, &name, place, register.as_ref(), room)).await?;
+            match afforded(found, |object| &object.values, receipt) {
+                Ok(object) => return Ok(object),
+                Err(bytes) => receipt.memory.make_room(bytes).await?,
+            }
+        }
     }
 
     /// Does the work of [`Store::update`]. `write` commits the delta.
@@ -433,6 +453,7 @@ impl StoreBase for EmbeddedStore {
     fn abilities(&self) -> Abilities<'_> {
         Abilities {
             ages: Some(self),
+            deadlines: Some(self),
             used_keys: Some(self),
             change_log: Some(self),
             disk: Some(self.commits.space()),
@@ -544,16 +565,7 @@ impl Store for EmbeddedStore {
         _: Demand,
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, OpenObject> {
-        Box::pin(async move {
-            loop {
-                let (name, place, room) = (name.clone(), (path.clone(), from.clone()), receipt.memory.room());
-                let found = self.read_with(receipt, move |view| read::open(view, &name, place, room)).await?;
-                match afforded(found, |object| &object.values, receipt) {
-                    Ok(object) => return Ok(object),
-                    Err(bytes) => receipt.memory.make_room(bytes).await?,
-                }
-            }
-        })
+        Box::pin(self.open_within_memory(name, (path, from), None, receipt))
     }
 
     fn snapshot(&self) -> StoreFuture<'_, Box<dyn Snapshot>> {
@@ -648,18 +660,42 @@ impl Ages for EmbeddedStore {
         self.scan(receipt, move |view| index::dated_postings(view, &bucket, &range, after.as_ref(), limit))
     }
 
-    fn last_writes<'a>(
+    fn lifetimes<'a>(
         &'a self,
         bucket: &BucketName,
         keys: &mut dyn Iterator<Item = &[u8]>,
+        expiry: &'a Expiry,
         receipt: &'a mut Receipt,
-    ) -> StoreFuture<'a, Vec<Option<Duration>>> {
-        let names = ages::Names::of(bucket, keys);
-        if names.count() > 1 {
-            self.scan(receipt, move |view| names.last_writes(view))
-        } else {
-            Box::pin(self.read_with(receipt, move |view| names.last_writes(view)))
-        }
+    ) -> StoreFuture<'a, Vec<Option<Lifetime>>> {
+        let (names, owned) = (ages::Names::of(bucket, keys), expiry.clone());
+        let is_scan = names.count() > 1;
+        let read = move |view: &TreeView| names.lifetimes(view, &owned, LARGE_REPLACED_BYTES);
+        Box::pin(async move {
+            let mut found =
+                if is_scan { self.scan(receipt, read).await? } else { self.read_with(receipt, read).await? };
+            for (key, positions) in found.skipped {
+                let (_turn, expiry) = (self.large_replacements.acquire().await, expiry.clone());
+                let lifetime = self.scan(receipt, move |view| ages::of_large(view, &key, &expiry)).await?;
+                positions.into_iter().for_each(|at| found.by_key[at] = lifetime);
+            }
+            Ok(found.by_key)
+        })
+    }
+}
+
+impl Deadlines for EmbeddedStore {
+    fn open_with<'a>(
+        &'a self,
+        name: &'a ObjectName,
+        register: &'a CellKey,
+        _: Demand,
+        receipt: &'a mut Receipt,
+    ) -> StoreFuture<'a, OpenObject> {
+        Box::pin(self.open_within_memory(name, (Path::root(), None), Some(register), receipt))
+    }
+
+    fn has_old_servers(&self) -> StoreFuture<'_, bool> {
+        Box::pin(async { Ok(false) })
     }
 }
 

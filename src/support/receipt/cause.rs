@@ -30,6 +30,28 @@ pub(crate) enum Cause {
     NotClaimed,
     /// A stored map is too large to be compared with its replacement.
     MapTooLarge,
+    /// A write has an invalid value in the field that `expire_at_field` names.
+    InvalidDeadline(DeadlineMistake),
+}
+
+/// What an invalid deadline looks like.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DeadlineMistake {
+    Milliseconds,
+    Duration,
+    Other,
+}
+
+impl DeadlineMistake {
+    pub(super) const ALL: [Self; 3] = [Self::Milliseconds, Self::Duration, Self::Other];
+
+    fn text(self) -> &'static str {
+        match self {
+            Self::Milliseconds => "looks like milliseconds",
+            Self::Duration => "looks like a duration",
+            Self::Other => "is not a valid time",
+        }
+    }
 }
 
 /// The quorums of Riak's requests.
@@ -77,6 +99,11 @@ const NOT_CLAIMED: &str =
 const MAP_TOO_LARGE: &str = "nothing was written, because the stored map is too large to be replaced: change it \
     with updates, or delete it first";
 
+const INVALID_DEADLINE: [&str; 2] = [
+    "nothing was written, because the deadline in the bucket's expire_at_field ",
+    ": send Unix seconds, or an RFC 3339 time with an offset, such as 2030-01-31T12:00:00Z",
+];
+
 impl Cause {
     pub(super) fn decode(reason: &str) -> Option<Self> {
         match reason {
@@ -93,6 +120,10 @@ impl Cause {
         }
         if let Some(rest) = reason.strip_prefix(LONG_NAMES[0]) {
             return Some(Self::LongNames { bytes_max: rest.strip_suffix(LONG_NAMES[1])?.parse().ok()? });
+        }
+        if let Some(rest) = reason.strip_prefix(INVALID_DEADLINE[0]) {
+            let text = rest.strip_suffix(INVALID_DEADLINE[1])?;
+            return DeadlineMistake::ALL.into_iter().find(|it| it.text() == text).map(Self::InvalidDeadline);
         }
         let (name, counts) = reason.split_once(SHORTFALL[0])?;
         let quorum = QuorumName::ALL.into_iter().find(|quorum| quorum.text() == name)?;
@@ -115,6 +146,7 @@ impl Cause {
             Self::DatacenterUnreachable => DATACENTER_UNREACHABLE.to_owned(),
             Self::NotClaimed => NOT_CLAIMED.to_owned(),
             Self::MapTooLarge => MAP_TOO_LARGE.to_owned(),
+            Self::InvalidDeadline(mistake) => INVALID_DEADLINE.join(mistake.text()),
         }
     }
 
@@ -131,7 +163,7 @@ impl Cause {
             | Self::DatacenterUnreachable
             | Self::NotClaimed => Severity::Known,
             Self::LongNames { .. } | Self::NoMemory | Self::TooManyKeys | Self::MapTooLarge => Severity::Limit,
-            Self::KeyReused | Self::KeyInDoubt => Severity::None,
+            Self::KeyReused | Self::KeyInDoubt | Self::InvalidDeadline(_) => Severity::None,
         }
     }
 }

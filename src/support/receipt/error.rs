@@ -171,7 +171,7 @@ impl From<NoMemory> for StoreError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::support::receipt::QuorumName;
+    use crate::support::receipt::{DeadlineMistake, QuorumName};
 
     #[test]
     fn every_cause_comes_back_and_no_failure_passes_for_one() {
@@ -188,7 +188,7 @@ mod tests {
             Cause::NotClaimed,
             Cause::MapTooLarge,
         ];
-        for cause in shortfalls.into_iter().chain(others) {
+        for cause in shortfalls.into_iter().chain(others).chain(DeadlineMistake::ALL.map(Cause::InvalidDeadline)) {
             let error = cause.error();
             assert_eq!(Cause::of(&error), Some(cause));
             assert!(!error.to_string().contains("failed"), "{error}");

@@ -9,7 +9,7 @@ use ombak::domain::cell::{Cell, Path, Payload};
 use ombak::domain::content::Content;
 use ombak::domain::context::{CausalContext, ObjectIdentity};
 use ombak::domain::datatype::value::ValueBuilder;
-use ombak::domain::datatype::{Operation, Value};
+use ombak::domain::datatype::{FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation, Value};
 use ombak::domain::dot::{ActorId, Dot, Time};
 use ombak::domain::index::IndexRange;
 use ombak::domain::key::{BucketName, ObjectName};
@@ -216,6 +216,8 @@ on_each_store! {
     a_bucket_goes_before_its_type_and_that_before_the_default: expiry(AGE_MAX, false),
     a_changed_property_holds_for_what_is_stored: expiry(NEVER, false),
     the_sweep_removes_what_has_expired_and_nothing_else: expiry(NEVER, true),
+    a_deadline_overrides_the_ttl_and_only_an_assignment_renews_it: expiry(AGE_MAX, true),
+    a_tombstone_does_not_keep_a_sibling_beyond_its_deadline: expiry(NEVER, true),
 }
 
 async fn an_object_expires_whole_after_its_last_write(world: World) {
@@ -443,4 +445,77 @@ async fn without_expiry_nothing_more_is_read() {
     assert_eq!(requests().await, 1);
     world.set_age_max(&name.bucket, AGE_MAX).await;
     assert_eq!(requests().await, 2);
+}
+
+impl World {
+    async fn use_deadlines(&self, name: &ObjectName, field: &str) {
+        let properties = vec![Property::Other("expire_at_field".into(), format!("{field:?}"))];
+        self.engines[1].buckets().set_props(name.bucket.clone(), PropsChange { properties }).await.unwrap();
+    }
+
+    fn time_in(&self, time: Duration) -> Bytes {
+        ((self.expiry.wall_clock)() + time).as_secs().to_string().into()
+    }
+
+    async fn update_field(&self, at: usize, name: &ObjectName, field: &str, operation: FieldOperation) {
+        let updates = vec![FieldUpdate { name: bytes(field), operation }];
+        self.update(at, name, Operation::Map(MapOperation { updates, ..MapOperation::default() }), None).await;
+    }
+
+    async fn set_deadline(&self, at: usize, name: &ObjectName, deadline: Bytes) {
+        self.update_field(at, name, "until", FieldOperation::Register(Some(deadline))).await;
+    }
+}
+
+async fn a_deadline_overrides_the_ttl_and_only_an_assignment_renews_it(world: World) {
+    let names @ [busy, long, moved, cleared] = &["busy", "long", "moved", "cleared"].map(|key| object("maps", key));
+    world.use_deadlines(busy, "until_register").await;
+    // Neither store reads a map of this size at once.
+    let members = SetOperation { adds: (0..1500).map(|member| bytes(member.to_string())).collect(), removes: vec![] };
+    world.update_field(0, long, "many", FieldOperation::Set(members)).await;
+    for name in names {
+        world.set_deadline(0, name, world.time_in(AGE_MAX / 2)).await;
+    }
+    world.set_deadline(1, long, world.time_in(AGE_MAX * 6)).await;
+    world.set_deadline(1, moved, world.time_in(AGE_MAX / 4)).await;
+    world.set_deadline(1, cleared, Bytes::new()).await;
+    let expect_alive = async |alive: &[&str]| {
+        assert_eq!(world.keys(&busy.bucket).await, alive);
+        for name in names {
+            assert_eq!(world.fetch(name).await.is_some(), alive.iter().any(|key| name.key == key), "{name:?}");
+        }
+    };
+    world.pass(AGE_MAX / 2 - SECOND * 5).await;
+    world.update_field(1, busy, "n", FieldOperation::Counter(1)).await;
+    expect_alive(&["busy", "cleared", "long"]).await;
+    world.pass(SECOND * 6).await;
+    expect_alive(&["cleared", "long"]).await;
+    for _ in 0..4 {
+        world.pass(AGE_MAX).await;
+    }
+    for name in [busy, moved, cleared] {
+        assert_eq!(world.stored(name).await, [], "{name:?}");
+    }
+    world.update_field(0, long, "n", FieldOperation::Counter(1)).await;
+    assert!(matches!(world.fetch(long).await, Some(Value::Map(fields)) if fields.len() == 3));
+    world.pass(AGE_MAX * 2).await;
+    expect_alive(&[]).await;
+    world.update_field(0, long, "n", FieldOperation::Counter(1)).await;
+    assert!(matches!(world.fetch(long).await, Some(Value::Map(fields)) if fields.len() == 1));
+}
+
+async fn a_tombstone_does_not_keep_a_sibling_beyond_its_deadline(world: World) {
+    let name = object("plain", "k");
+    world.use_deadlines(&name, "until").await;
+    let (mut value, mut tombstone) = (request("v"), request(""));
+    value.content.user_metadata.push((bytes("until"), world.time_in(AGE_MAX)));
+    tombstone.content.deleted = true;
+    for put in [value, tombstone] {
+        world.put_as(0, &name, put).await.unwrap();
+    }
+    assert_eq!(world.get(&name).await.0, ["", "v"]);
+    for _ in 0..4 {
+        world.pass(AGE_MAX).await;
+    }
+    assert_eq!(world.stored(&name).await, []);
 }

@@ -5,6 +5,7 @@ pub mod batches;
 pub mod changes;
 pub mod consistent;
 pub mod copies;
+pub mod deadlines;
 pub mod health;
 pub mod import;
 pub mod monitors;

@@ -6,9 +6,9 @@ use std::sync::atomic::Ordering::SeqCst;
 use fastrand::Rng;
 use serde_json::{Value as Json, json};
 
-use super::at_once;
-use crate::clients::Outcome;
+use super::{at_once, insist};
 use crate::clients::http::{Http, JSON};
+use crate::clients::{Failure, Outcome};
 use crate::program::Place;
 use crate::round::{OWN, Round};
 
@@ -43,5 +43,29 @@ pub fn race(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     edited["value"] = json!({ "closed_flag": true });
     assert!(write(&places[1], "PUT", path, &edited)?);
     assert_eq!(read()?["value"], edited["value"]);
+    Ok(())
+}
+
+/// Moves a stock to another map, with batches that stop at a failure and are retried until their outcome is known.
+pub fn transfer(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
+    let (bucket, id) = (format!("/v1/types/maps/buckets/{OWN}transfers"), random.u64(..));
+    let [from, to] = ["from", "to"].map(|side| format!("{side}-{id}"));
+    assert!(write(place, "PUT", &format!("{bucket}/keys/{from}"), &json!({ "value": { "left_counter": STOCK } }))?);
+    let mut batch =
+        json!({ "stop_on_failure": true, "writes": [sale(), { "key": to, "update": { "got_counter": 1 } }] });
+    batch["writes"][0]["key"] = from.into();
+    for number in 0..=STOCK {
+        let headers = format!("{JSON}Idempotency-Key: {number}\r\n");
+        let statuses = insist(round, |place| {
+            let body = Http::open(place)?
+                .call("POST", &format!("{bucket}/write"), &headers, batch.to_string().as_bytes())?
+                .json()?;
+            let statuses = [0, 1].map(|at| body["results"][at]["status"].as_u64().unwrap());
+            if statuses.contains(&503) { Err(Failure::new(body.to_string())) } else { Ok(statuses) }
+        });
+        assert_eq!(statuses, if number < STOCK { [204, 204] } else { [412, 424] });
+    }
+    let received = insist(round, |place| Http::open(place)?.get(&format!("{bucket}/keys/{to}"))?.json());
+    assert_eq!(received["value"]["got_counter"], STOCK);
     Ok(())
 }

@@ -21,8 +21,9 @@ const REJECTED_BEFORE: &str = "this write was rejected when the batch was first 
                                again, use a new idempotency key";
 
 /// The writes of a batch that go to one object and use the request's idempotency key.
-#[derive(Default)]
 pub(super) struct Sequence {
+    /// No write follows a failed one, so no placeholder is needed.
+    stops_on_failure: bool,
     /// The error for all remaining writes.
     refusal: OnceLock<(Code, String)>,
 }
@@ -38,6 +39,10 @@ pub(super) struct Step<'a> {
 type Outcome<T> = (Result<T, Problem>, Receipt);
 
 impl Sequence {
+    pub(super) fn new(stops_on_failure: bool) -> Self {
+        Self { stops_on_failure, refusal: OnceLock::new() }
+    }
+
     /// Runs the next write. `write` makes one attempt with the given idempotency key.
     pub(super) async fn run<T, F: Future<Output = Outcome<T>>>(
         &self,
@@ -49,7 +54,9 @@ impl Sequence {
             return (Err(Problem::new(*code, detail)), Receipt::default());
         }
         let mut outcome = write(step.key.clone()).await;
-        let Some(problem) = failure(&outcome).filter(|_| !step.is_last) else { return outcome };
+        let Some(problem) = failure(&outcome).filter(|_| !step.is_last && !self.stops_on_failure) else {
+            return outcome;
+        };
         let was_used = problem.code() == Code::KEY_REUSED;
         if problem.status().is_client_error() {
             match Box::pin(step.store_placeholder(engine)).await {

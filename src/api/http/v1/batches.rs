@@ -35,7 +35,7 @@ const OWN: [&str; 5] = ["key", "delete", "if_match", "if_none_match", "idempoten
 
 pub(super) async fn get(mut call: Call<'_, '_>) -> Result<Response, Problem> {
     let body = call.json_body().await?;
-    let keys = list(&body, "keys", raw_bytes)?;
+    let (keys, _) = list(&body, "keys", None, raw_bytes)?;
     call.exchange.held.note_batch_keys(keys.iter());
     let Values { mut json, count, .. } = Values::read(&mut call, &keys, ANSWER_BYTES_MAX).await?;
     if count < keys.len() {
@@ -61,18 +61,20 @@ pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
     call.engine.data_type_bucket(&call.name.bucket)?;
     let body = call.json_body().await?;
     let mut counts = HashMap::new();
-    let mut items = list(&body, "writes", |item| Item::read(item, &mut counts))?;
+    let (mut items, stops_on_failure) =
+        list(&body, "writes", Some("stop_on_failure"), |item| Item::read(item, &mut counts))?;
     items.iter_mut().for_each(|item| item.writes = counts[&item.key]);
     call.exchange.held.note_batch_keys(counts.keys());
     let Call { api, name, parameters, guarantees, access, receipt, exchange, .. } = call;
     let (mut json, mut rest) = (b"{\"results\":[".to_vec(), &items[..]);
-    let sequences: HashMap<_, _> = counts.into_keys().map(|key| (key, Sequence::default())).collect();
+    let sequences: HashMap<_, _> = counts.into_keys().map(|key| (key, Sequence::new(stops_on_failure))).collect();
     let mut are_all_replayed = !items.is_empty();
     let guarantees = &Guarantees { returns_object: parameters.returns_body, ..guarantees.clone() };
     let name_of = |item: &Item<'_>| ObjectName { bucket: name.bucket.clone(), key: item.key.clone() };
     // An updated object holds memory until it is in the response.
-    let together_max = if parameters.returns_body { 1 } else { TOGETHER };
-    while !rest.is_empty() {
+    let together_max = if parameters.returns_body || stops_on_failure { 1 } else { TOGETHER };
+    let mut has_stopped = false;
+    while !rest.is_empty() && !has_stopped {
         // The writes of one key keep their order.
         let is_new = |at: &usize| rest[..*at].iter().all(|earlier| earlier.key != rest[*at].key);
         let (together, later) = rest.split_at((0..rest.len().min(together_max)).take_while(is_new).count());
@@ -84,6 +86,7 @@ pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
             let updated = made.as_mut().ok().and_then(Option::take);
             if let Err(problem) = &made {
                 exchange.held.note_failed_part(problem, problem.severity());
+                has_stopped = stops_on_failure && !of_item.is_applied();
             }
             push_result(
                 &mut json,
@@ -99,6 +102,10 @@ pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
         }
         rest = later;
         tokio::task::yield_now().await;
+    }
+    for item in rest {
+        let detail = format!("this write was not attempted, because writes[{}] failed", items.len() - rest.len() - 1);
+        push_result(&mut json, &item.key, false, Err(Problem::new(Code::SKIPPED, detail)));
     }
     if are_all_replayed {
         receipt.note_replayed();
@@ -161,12 +168,13 @@ async fn push_object(
     json.push(b'}');
 }
 
-/// Reads a body whose only member is a list.
+/// Reads a body that contains a list, and optionally the boolean `switch`.
 fn list<'a, T>(
     body: &'a [u8],
     name: &str,
+    switch: Option<&str>,
     mut read: impl FnMut(Raw<'a>) -> Result<T, Mismatch>,
-) -> Result<Vec<T>, Problem> {
+) -> Result<(Vec<T>, bool), Problem> {
     let over_limit = || {
         Problem::new(
             Code::OVER_LIMIT,
@@ -177,16 +185,26 @@ fn list<'a, T>(
         return Err(over_limit());
     }
     decode_aside(body.len(), || {
-        let mut members = Raw::new(text(body)?)?.members().into_iter().flatten();
-        let only = members.next().filter(|(found, _)| found.is(name) && members.next().is_none());
-        let items = only.and_then(|(_, list)| list.items());
-        let items =
-            items.ok_or_else(|| Mismatch::from(format!("must be an object that contains only the list `{name}`")))?;
+        let wrong_shape = || {
+            let optional = switch.map(|switch| format!(", and optionally the boolean `{switch}`")).unwrap_or_default();
+            Mismatch::from(format!("must be an object that contains only the list `{name}`{optional}"))
+        };
+        let (mut list, mut is_on) = (None, None);
+        for (found, value) in Raw::new(text(body)?)?.members().into_iter().flatten() {
+            if found.is(name) && list.is_none() {
+                list = Some(value);
+            } else if switch.is_some_and(|switch| found.is(switch)) && is_on.is_none() {
+                is_on = Some(value.text().parse().map_err(|_| wrong_shape())?);
+            } else {
+                return Err(wrong_shape().into());
+            }
+        }
+        let items = list.and_then(Raw::items).ok_or_else(wrong_shape)?;
         let item = |(index, item): (usize, _)| match index {
             LIMIT_MAX => Err(over_limit()),
             _ => Ok(read(item).map_err(|error| error.within(index.to_string().as_bytes()).within(name.as_bytes()))?),
         };
-        items.enumerate().map(item).collect()
+        Ok((items.enumerate().map(item).collect::<Result<_, _>>()?, is_on == Some(true)))
     })
 }
 

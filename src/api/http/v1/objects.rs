@@ -1,5 +1,7 @@
 //! Whole objects: get, put, update and delete.
 
+use std::time::{Duration, UNIX_EPOCH};
+
 use hyper::StatusCode;
 
 use super::call::{Call, require};
@@ -14,12 +16,16 @@ use crate::api::json::text::{enclosed, push_list};
 use crate::api::json::value::{JsonValue, base64};
 use crate::api::json::{Dialect, content};
 use crate::domain::context::ObjectIdentity;
+use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::Kind;
 use crate::domain::key::ObjectName;
-use crate::engine::{Guarantees, ObjectView, UpdatedObject, decode_aside};
+use crate::engine::{ExpiringView, Guarantees, UpdatedObject, decode_aside};
+
+/// RFC 3339 cannot express later times, which only an extreme TTL can reach.
+const YEAR_10000: Duration = Duration::from_secs(253_402_300_800);
 
 /// The JSON of an object that exists. `value` is that of its data type. Without `documents`, it is one line.
-pub(super) fn object_json(name: &ObjectName, view: &ObjectView, value: JsonValue, documents: bool) -> Vec<u8> {
+pub(super) fn object_json(name: &ObjectName, view: &ExpiringView, value: JsonValue, documents: bool) -> Vec<u8> {
     let mut json = match view.typed {
         Some(typed) => {
             enclosed(["{\"type\":\"", typed.data_type.name(), "\",\"value\":"].concat().as_bytes(), value.finish(), b"")
@@ -33,9 +39,24 @@ pub(super) fn object_json(name: &ObjectName, view: &ObjectView, value: JsonValue
         json.extend(b",\"siblings\":");
         push_list(&mut json, siblings, if documents { content::push_with_document } else { content::push });
     }
+    push_expiry(&mut json, view.expires_at);
     let context = base64(&view.context.encode(ObjectIdentity::of(name)));
     [",\"context\":\"", &context, "\"}"].iter().for_each(|part| json.extend_from_slice(part.as_bytes()));
     json
+}
+
+/// The JSON of an object whose value is left out.
+pub(super) fn large_object_json(data_type: Option<DataType>, expires_at: Option<Duration>) -> Vec<u8> {
+    let mut json = format!(r#"{{"type":"{}","too_large":true"#, data_type.map_or(PLAIN, DataType::name)).into_bytes();
+    push_expiry(&mut json, expires_at);
+    json.push(b'}');
+    json
+}
+
+fn push_expiry(json: &mut Vec<u8>, expires_at: Option<Duration>) {
+    if let Some(time) = expires_at.filter(|time| *time < YEAR_10000) {
+        json.extend(format!(r#","expires_at":"{}""#, humantime::format_rfc3339_millis(UNIX_EPOCH + time)).bytes());
+    }
 }
 
 pub(super) async fn get(call: Call<'_, '_>) -> Result<Response, Problem> {
@@ -89,10 +110,8 @@ async fn write(write: Write, mut call: Call<'_, '_>) -> Result<Response, Problem
         return Ok(response::empty(StatusCode::NO_CONTENT));
     }
     match read(Call { guarantees: &Guarantees::default(), ..call }, updated).await {
-        // A retry must succeed, even if the object was deleted since.
-        Err(gone) if gone.status() == StatusCode::NOT_FOUND && call.guarantees.idempotency_key.is_some() => {
-            Ok(response::empty(StatusCode::NO_CONTENT))
-        }
+        // The write has succeeded, even if the object has expired or was deleted since.
+        Err(gone) if gone.status() == StatusCode::NOT_FOUND => Ok(response::empty(StatusCode::NO_CONTENT)),
         read => read,
     }
 }

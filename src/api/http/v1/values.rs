@@ -5,9 +5,8 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::call::{Call, Shared};
-use super::objects::object_json;
+use super::objects::{large_object_json, object_json};
 use super::parameters::Parameters;
-use super::schemas::PLAIN;
 use crate::api::http::problem::Problem;
 use crate::api::json::Dialect;
 use crate::api::json::text::{push_bytes, push_text};
@@ -16,7 +15,7 @@ use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::Kind;
 use crate::domain::key::ObjectName;
 use crate::domain::object_size::content_bytes;
-use crate::engine::{Engine, EngineError, ObjectView, UpdatedObject, decode_aside};
+use crate::engine::{Engine, EngineError, ExpiringView, UpdatedObject, decode_aside};
 use crate::support::join::join_all;
 use crate::support::receipt::{Receipt, StoreError};
 
@@ -63,7 +62,7 @@ impl Values {
         let mut values = Self::new(shared, (name, asked))?;
         let mut value = values.sink();
         let view = shared.engine.read_updated(name, object, &mut value, receipt).await;
-        values.push(name, view, value, asked)?;
+        values.push(&shared.engine, (name, asked), view, value, receipt).await?;
         values.json.push(b']');
         receipt.memory.recount();
         shared.engine.afford(values.json.len(), receipt).await?;
@@ -124,7 +123,7 @@ impl Values {
                         Box::pin(values.read_large(engine, &name, &mut value, receipt)).await
                     }
                 };
-                values.push(&name, view, value, asked)?;
+                values.push(engine, (&name, asked), view, value, receipt).await?;
                 receipt.memory.recount();
                 engine.afford(values.json.len(), receipt).await?;
             }
@@ -147,7 +146,7 @@ impl Values {
         name: &ObjectName,
         value: &mut JsonValue,
         receipt: &mut Receipt,
-    ) -> Result<ObjectView, EngineError> {
+    ) -> Result<ExpiringView, EngineError> {
         let head = engine.get_head(name, receipt).await?;
         if plain_bytes(&head) > self.value_bytes_max {
             return Ok(head);
@@ -156,24 +155,25 @@ impl Values {
         engine.get_whole(name, value, receipt).await
     }
 
-    fn push(
+    async fn push(
         &mut self,
-        name: &ObjectName,
-        view: Result<ObjectView, EngineError>,
+        engine: &Engine,
+        (name, asked): (&ObjectName, &Parameters),
+        view: Result<ExpiringView, EngineError>,
         value: JsonValue,
-        asked: &Parameters,
+        receipt: &mut Receipt,
     ) -> Result<(), Problem> {
         let json = &mut self.json;
         json.extend((self.count > 0).then_some(b','));
-        let (start, is_deleted) = (json.len(), view.as_ref().is_ok_and(ObjectView::is_deleted));
+        let (start, is_deleted) = (json.len(), view.as_ref().is_ok_and(|view| view.is_deleted()));
         json.extend(b"{\"key\":");
         self.count += 1;
         push_bytes(json, &name.key);
-        let too_large = |type_name: &str| format!(",\"type\":\"{type_name}\",\"too_large\":true}}").into_bytes();
+        let too_large = |data_type, expires_at| [b",", &large_object_json(data_type, expires_at)[1..]].concat();
         match view {
             Ok(_) if is_deleted => json.extend(b",\"type\":null}"),
             Ok(view) if plain_bytes(&view) > self.value_bytes_max => {
-                json.extend(too_large(view.typed.map_or(PLAIN, |typed| typed.data_type.name())));
+                json.extend(too_large(view.typed.map(|typed| typed.data_type), view.expires_at));
             }
             Ok(view) => {
                 if let Some(tag) = asked.etags.then(|| view.version(name).tag).flatten() {
@@ -187,7 +187,7 @@ impl Values {
             }
             Err(EngineError::ValueTooLarge) => {
                 self.dropped_bytes += self.value_bytes_max;
-                json.extend(too_large(self.data_type.name()));
+                json.extend(too_large(Some(self.data_type), Box::pin(engine.expires_at(name, receipt)).await?));
             }
             // These are faults of one object, and a retry would meet them again.
             Err(error @ (EngineError::Update(_) | EngineError::Store(StoreError::Damaged { .. }))) => {
@@ -200,6 +200,6 @@ impl Values {
     }
 }
 
-fn plain_bytes(view: &ObjectView) -> usize {
+fn plain_bytes(view: &ExpiringView) -> usize {
     view.siblings.iter().map(|(_, content)| content_bytes(content)).sum()
 }

@@ -10,8 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::call::Call;
 use super::endpoints::READ;
 use super::events::{self, CHECK_INTERVAL, Rights, event};
-use super::objects::object_json;
-use super::schemas::PLAIN;
+use super::objects::{large_object_json, object_json};
 use crate::api::http::body::Source;
 use crate::api::http::problem::Problem;
 use crate::api::http::response::Response;
@@ -40,9 +39,7 @@ pub(super) async fn watch(call: Call<'_, '_>) -> Result<Response, Problem> {
 fn encode(name: &ObjectName, state: &State) -> Bytes {
     let json = match state {
         State::Absent => json!({ "type": null }).to_string().into_bytes(),
-        State::Large(data_type) => {
-            format!("{{\"type\":\"{}\",\"too_large\":true}}", data_type.map_or(PLAIN, DataType::name)).into_bytes()
-        }
+        State::Large(data_type, expires_at) => large_object_json(*data_type, *expires_at),
         State::Small(view, value) => {
             let data_type = view.typed.map_or(DataType::Counter, |typed| typed.data_type);
             let mut written = JsonValue::new(Kind::Root(data_type), Dialect::Web, usize::MAX);

@@ -106,7 +106,12 @@ impl Write {
                 if !conditions.is_empty() {
                     require(access, READ, name)?;
                 }
-                let guarantees = &Guarantees { conditions, replaces_value, ..guarantees.clone() };
+                let guarantees = &Guarantees {
+                    conditions,
+                    replaces_value,
+                    checks_dotted_names: !replaces_value,
+                    ..guarantees.clone()
+                };
                 match engine.update_with(name, &bucket, update, guarantees, None, receipt).await? {
                     UpdateOutcome::AppliedAndOpened(object) => return Ok(Some(object)),
                     outcome => outcome.into_result().map(drop),
@@ -163,11 +168,15 @@ fn read_replacement(parser: &Parser, body: &[u8]) -> Result<(Update, Conditions)
     let conditions = condition::take(&mut body, DataType::Map)?;
     let value = take_member(&mut body, "value").filter(|value| Object::of(value).is_some());
     let value = value.ok_or_else(|| Problem::new(Code::WRONG_TYPE, MAP_REQUIRED))?;
+    let is_from_read = context.is_some() || Object::of(&body).is_some_and(|body| body.get("type").is_some());
     shape::members(&body, |name, member| match name {
         b"type" if member.as_binary().is_none_or(|name| name != "map") => Err("must be \"map\"".into()),
         b"etag" if context.is_none() => Err("is not checked: also send `context`, or send the tag in If-Match".into()),
+        b"expires_at" if !is_from_read => {
+            Err("is read-only: put the deadline in the register that expire_at_field names".into())
+        }
         // Reads return these members next to the value.
-        b"type" | b"siblings" | b"key" | b"etag" => Ok(()),
+        b"type" | b"siblings" | b"key" | b"etag" | b"expires_at" => Ok(()),
         _ => {
             Err("is unknown or repeated: to replace a map, send `value`, and optionally `context` and `require`".into())
         }

@@ -207,8 +207,8 @@ impl Shared {
             }
             job.target.limits.check_import(name, here.as_deref().unwrap_or(of_type), object)?;
         }
-        let written = arrival.as_ref().and_then(|arrival| arrival.object.last_write());
-        let has_expired = engine.zip(written).is_some_and(|(it, written)| it.is_past_expiry(&name.bucket, written));
+        let has_expired =
+            engine.zip(arrival.as_ref()).is_some_and(|(engine, it)| engine.is_past_expiry(&name.bucket, &it.object));
         let arrival = arrival.filter(|_| !has_expired);
         let damage = arrival.as_ref().and_then(|arrival| arrival.object.damage);
         let damage = damage.map(|damage| format!("a damaged CRDT value is imported as a plain value: {damage}"));

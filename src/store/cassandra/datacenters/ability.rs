@@ -5,18 +5,20 @@ use tokio::time::sleep;
 
 use super::state::Entry;
 use super::{Datacenters, PERIOD, REQUIRED_READ_TIME, unreachable};
+use crate::domain::cell::CellKey;
 use crate::domain::dot::Time;
 use crate::domain::key::ObjectName;
+use crate::domain::selection::Selection;
 use crate::store::cassandra::CassandraStore;
 use crate::store::cassandra::clock::later;
 use crate::store::{DatacenterStatus, OtherDatacenters, StoreFuture};
 
 impl OtherDatacenters for CassandraStore {
-    fn consult<'a>(&'a self, name: &'a ObjectName) -> StoreFuture<'a, ()> {
-        Box::pin(async {
+    fn consult<'a>(&'a self, name: &'a ObjectName, register: Option<&'a CellKey>) -> StoreFuture<'a, ()> {
+        Box::pin(async move {
             self.check_open()?;
             let effort = self.reader.everywhere(self.reader.requests.quorum_within(REQUIRED_READ_TIME))?;
-            self.reader.exists(name, effort).await.map(drop).map_err(unreachable)
+            self.reader.find(name, &Selection::values_and(register), false, effort).await.map(drop).map_err(unreachable)
         })
     }
 

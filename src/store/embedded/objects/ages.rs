@@ -1,11 +1,10 @@
-//! Tells from their headers when objects were written last.
+//! Tells when objects expire. Without deadlines, their headers are enough.
 
 use std::ops::{Bound, ControlFlow};
-use std::time::Duration;
 
 use super::header::Header;
-use super::read;
-use crate::domain::expiry;
+use super::read::{self, Fitting};
+use crate::domain::expiry::{Expiry, Lifetime};
 use crate::domain::key::BucketName;
 use crate::store::embedded::row_key::NameRows;
 use crate::store::embedded::row_value;
@@ -20,6 +19,12 @@ const STEPS_PER_LOOK_UP: usize = 8;
 /// Objects of one bucket, by the keys of their headers.
 pub(crate) struct Names(NameRows);
 
+pub(crate) struct Lifetimes {
+    pub(crate) by_key: Vec<Option<Lifetime>>,
+    /// The objects that were too large to read: the key of each header, and its positions in `by_key`.
+    pub(crate) skipped: Vec<(Vec<u8>, Vec<usize>)>,
+}
+
 impl Names {
     pub(crate) fn of(bucket: &BucketName, keys: &mut dyn Iterator<Item = &[u8]>) -> Self {
         Self(NameRows::of(bucket, keys))
@@ -29,16 +34,20 @@ impl Names {
         self.0.iter().len()
     }
 
-    /// The time of the last write of each. A header is read once, however often it is named.
+    /// The lifetime of each object, unless that requires loading more than `room` bytes of its plain values. A header
+    /// is read once, however often it is named.
     ///
     /// # Errors
     /// When a row cannot be read.
-    pub(crate) fn last_writes(&self, view: &TreeView) -> Result<Vec<Option<Duration>>, StoreError> {
+    pub(crate) fn lifetimes(&self, view: &TreeView, expiry: &Expiry, room: usize) -> Result<Lifetimes, StoreError> {
         let mut order: Vec<_> = self.0.iter().zip(0..).collect();
         order.dyn_sort();
-        let mut times = vec![None; order.len()];
+        let mut found = Lifetimes { by_key: vec![None; order.len()], skipped: Vec::new() };
         let mut rows = order.chunk_by(|(a, _), (b, _)| a == b).peekable();
-        let mut note = |same: &[(&[u8], usize)], time| same.iter().for_each(|(_, at)| times[*at] = time);
+        let mut note = |same: &[(&[u8], usize)], lifetime: Fitting<Option<Lifetime>>| match lifetime {
+            Ok(lifetime) => same.iter().for_each(|(_, at)| found.by_key[*at] = lifetime),
+            Err(_) => found.skipped.push((same[0].0.to_vec(), same.iter().map(|(_, at)| *at).collect())),
+        };
         // The keys of a listing follow each other. So a scan comes first, and goes on for as long as that is cheaper.
         if let [(first, _), .., (last, _)] = order[..] {
             let range = Range { start: Bound::Included(first.to_vec()), end: Bound::Included(last.to_vec()) };
@@ -47,7 +56,7 @@ impl Names {
             let _ = view.visit(range, |row, value| {
                 while rows.next_if(|same| *same[0].0 < *row).is_some() {}
                 if let Some(same) = rows.peek().filter(|same| *same[0].0 == *row) {
-                    note(same, last_write(view, &value)?);
+                    note(same, lifetime(view, &value, expiry, room)?);
                     rows.next();
                     steps_left += STEPS_PER_LOOK_UP;
                 }
@@ -57,16 +66,33 @@ impl Names {
         }
         for same in rows {
             if let Some(value) = view.get(same[0].0)? {
-                note(same, last_write(view, &value)?);
+                note(same, lifetime(view, &value, expiry, room)?);
             }
         }
-        Ok(times)
+        Ok(found)
     }
 }
 
-fn last_write(view: &TreeView, row: &[u8]) -> Result<Option<Duration>, StoreError> {
-    match Header::last_write_in(row_value::split(row)?.1) {
-        Some(time) => Ok(Some(time)),
-        None => Ok(expiry::last_write(&read::values(view, &Header::of_row(&row.to_vec().into())?)?)),
+/// The lifetime of an object that [`Names::lifetimes`] has skipped.
+pub(crate) fn of_large(view: &TreeView, key: &[u8], expiry: &Expiry) -> Result<Option<Lifetime>, StoreError> {
+    let Some(row) = view.get(key)? else { return Ok(None) };
+    Ok(lifetime(view, &row, expiry, usize::MAX)?.unwrap_or_default())
+}
+
+fn lifetime(
+    view: &TreeView,
+    row: &[u8],
+    expiry: &Expiry,
+    room: usize,
+) -> Result<Fitting<Option<Lifetime>>, StoreError> {
+    if !expiry.has_deadlines()
+        && let Some(written) = Header::last_write_in(row_value::split(row)?.1)
+    {
+        return Ok(Ok(Some(expiry.by_ttl(written))));
     }
+    let header = Header::of_row(&row.to_vec().into())?;
+    Ok(match header.values_bytes() {
+        bytes if bytes > room => Err(bytes),
+        _ => Ok(expiry.lifetime(&read::values(view, &header, expiry.register())?)),
+    })
 }

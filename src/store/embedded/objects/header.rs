@@ -243,8 +243,8 @@ impl Header {
         Some(false)
     }
 
-    /// The time of the [last write](crate::domain::expiry::last_write), by the value of the header's row without its
-    /// version. `None` if the header alone does not tell it.
+    /// The time of the [last write](crate::domain::expiry::Lifetime::written), by the value of the header's row
+    /// without its version. `None` if the header alone does not tell it.
     pub(crate) fn last_write_in(mut value: &[u8]) -> Option<Duration> {
         take_id(&mut value)?;
         if take_bool(&mut value)? {

@@ -90,6 +90,7 @@ pub(crate) fn open(
     view: &TreeView,
     name: &ObjectName,
     (path, from): (Path, Option<CellKey>),
+    register: Option<&CellKey>,
     room: usize,
 ) -> Result<Fitting<OpenObject>, StoreError> {
     let header = header_or_empty(view, name)?;
@@ -98,18 +99,18 @@ pub(crate) fn open(
         |data_type| view.reserved_bytes(|| row_key::scan_prefix(&row_key::subtree(data_type, &path)).to_vec());
     match header.values_bytes() + spread.map_or(0, reserved_bytes) {
         bytes if bytes > room => Ok(Err(bytes)),
-        _ => opened(view, &header, path, from).map(Ok),
+        _ => opened(view, &header, (path, from), register).map(Ok),
     }
 }
 
-/// Opens an object with a known header.
+/// Opens an object with a known header. The cells of `register` are added to its values.
 pub(crate) fn opened(
     view: &TreeView,
     header: &Header,
-    path: Path,
-    from: Option<CellKey>,
+    (path, from): (Path, Option<CellKey>),
+    register: Option<&CellKey>,
 ) -> Result<OpenObject, StoreError> {
-    let values = values(view, header)?;
+    let values = values(view, header, register)?;
     // Every write of the object also writes its header. So a reader of the header already depends on all of these
     // writes.
     let scan = LiveScan::new(view, header, path, from)?;
@@ -148,7 +149,7 @@ pub(crate) fn inspect(view: &TreeView, name: &ObjectName) -> Result<ObjectState,
         cells.push(Cell { key: sibling_key(sibling), dot: sibling.dot, payload: Payload::Content(Box::new(content)) });
         false
     });
-    let mut values = values(view, &header)?;
+    let mut values = values(view, &header, None)?;
     if !cells.is_empty() {
         values = LiveCells::new([values.all(), &cells].concat());
     }
@@ -160,12 +161,20 @@ fn sibling_key(sibling: &SiblingEntry) -> CellKey {
     CellKey { path: Path::root(), element: Element::Sibling(sibling.dot.time) }
 }
 
-/// The cells that [`Selection::values`] selects.
+/// The cells that [`Selection::values_and`] selects.
 ///
 /// # Errors
 /// When a row cannot be read.
-pub(super) fn values(view: &TreeView, header: &Header) -> Result<LiveCells, StoreError> {
-    live_cells(view, header, &Selection::values())
+pub(super) fn values(store: &TreeView, header: &Header, register: Option<&CellKey>) -> Result<LiveCells, StoreError> {
+    // Every fetch calls this, so the cells are collected in their final order.
+    let (view, root) = (&header.rows(store), CellKey { path: Path::root(), element: Element::Presence });
+    let mut cells = Vec::with_capacity(2);
+    cells.extend(header.presence().map(|dot| Cell { key: root.clone(), dot, payload: Payload::Mark }));
+    siblings(view, header, &Selection::Siblings, &mut cells)?;
+    if let Some(key) = register {
+        cells_at(view, header, key, &mut CellKeys::default(), &mut cells)?;
+    }
+    Ok(LiveCells::new(cells))
 }
 
 /// The selected live cells.
@@ -194,6 +203,7 @@ fn live_cells(store: &TreeView, header: &Header, selections: &[Selection]) -> Re
 }
 
 /// Adds the selected siblings.
+#[inline(always)]
 fn siblings(view: &dyn View, header: &Header, selection: &Selection, cells: &mut Vec<Cell>) -> Result<(), StoreError> {
     for sibling in &header.siblings {
         let key = sibling_key(sibling);
@@ -228,6 +238,7 @@ pub(crate) fn plain_value(
 }
 
 /// Adds the live cells at one key of the data type. Each actor has at most one.
+#[inline(always)]
 fn cells_at<'a>(
     view: &dyn View,
     header: &Header,

@@ -5,6 +5,7 @@
 
 mod buckets;
 mod clients;
+mod deadlines;
 mod histories;
 mod link;
 mod model;

@@ -20,7 +20,7 @@ use crate::cassandra_sim::cluster::TestClock;
 
 pub const SKEW: Duration = Duration::from_millis(250);
 /// The wall clock at the start of a simulation.
-const EPOCH: Duration = Duration::from_secs(1_800_000_000);
+pub const EPOCH: Duration = Duration::from_secs(1_800_000_000);
 
 pub struct Server {
     pub link: Arc<Link>,

@@ -3,6 +3,7 @@
 mod access;
 mod any_store;
 mod applications;
+mod mistakes;
 mod search;
 mod watch;
 

@@ -59,6 +59,7 @@ fn put() -> Json {
             "last_modified_us": ignored(), "vtag": ignored(),
             "type": map_only(json!({ "enum": ["map"] })), "require": map_only(condition_list()),
             "siblings": map_only(json!({})), "key": map_only(json!({})), "etag": map_only(json!({})),
+            "expires_at": map_only(json!({})),
         },
         "if": { "properties": { "value": of_type("null") } },
         "then": { "required": ["json"] },
@@ -146,11 +147,16 @@ fn batches(items_max: usize) -> Named {
     };
     let example = json!([{ "key": "alice", "update": { "visits_counter": 1 } }, { "key": "bob", "delete": true }]);
     let tags = json!({ "type": "string", "pattern": format!(r"^(\*|{TAG}(,{TAG})*)$") });
+    let stop = "Run the writes in order. After one fails, the rest get status 424 and are not applied.";
+    let stop = described(stop, of_type("boolean"));
     let batches = vec![
         ("Tags", described("`*`, or a comma-separated list of quoted entity tags.", tags)),
         ("IdempotencyKey", json!({ "type": "string", "minLength": 1, "maxLength": KEY_BYTES_MAX })),
         ("GetMany", batch("keys", "Bytes", json!(["alice", "bob"]))),
-        ("WriteMany", batch("writes", "Write", example)),
+        (
+            "WriteMany",
+            extended(&batch("writes", "Write", example), json!({ "stop_on_failure": stop }), &["stop_on_failure"]),
+        ),
     ];
     [
         union_of(

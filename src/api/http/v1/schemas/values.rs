@@ -89,13 +89,17 @@ fn typed(name: &str, member: &str, content: Json) -> Json {
 
 fn objects() -> Named {
     let siblings = || list(schema("Sibling"));
-    let mut whole = vec![("PlainObject", "PlainItem", typed(PLAIN, "siblings", siblings()))];
+    let expires_at =
+        described("When the object expires, by its deadline or TTL, as an RFC 3339 time.", of_type("string"));
+    let expiring = |base: Json| extended(&base, json!({ "expires_at": expires_at }), &["expires_at"]);
+    let mut whole = vec![("PlainObject", "PlainItem", expiring(typed(PLAIN, "siblings", siblings())))];
     for data_type in DataType::ALL {
         let ([name, item, _], value) = of_data_type(data_type);
-        let typed = typed(data_type.name(), "value", value);
+        let typed = expiring(typed(data_type.name(), "value", value));
         whole.push((name, item, extended(&typed, json!({ "siblings": siblings() }), &["siblings"])));
     }
     let large = all(json!({ "type": schema("ObjectType"), "too_large": { "type": "boolean", "const": true } }));
+    let large = expiring(large);
     // Python's client does not check a null, so this is the last of its unions.
     let missing = all(json!({ "type": of_type("null") }));
     let keyed = |base: &Json| extended(base, json!({ "key": schema("Bytes") }), &[]);

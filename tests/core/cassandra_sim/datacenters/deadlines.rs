@@ -1,0 +1,98 @@
+//! Deadlines and ignored removals while a datacenter lacks writes of the other one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ombak::domain::dot::{ActorId, Time};
+use ombak::domain::props::{Property, PropsChange};
+use ombak::store::cassandra::database::Slot;
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use super::buckets::Bucket::Maps;
+use super::model::{CAUGHT_UP_AFTER, NOTICED_AFTER};
+use super::network::{EAST, Hints, Network, Update, WEST};
+use super::server::{EPOCH, Server};
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+async fn two() -> (Arc<Network>, Arc<Server>, Arc<Server>) {
+    let network = Network::new(0);
+    let east = Server::start(&network, EAST, true).await.unwrap();
+    Maps.create(&east, true).await;
+    let west = Server::start(&network, WEST, true).await.unwrap();
+    (network, east, west)
+}
+
+async fn use_deadlines(server: &Server) -> Result<(), String> {
+    let properties = vec![Property::Other("expire_at_field".into(), r#""until_register""#.into())];
+    server.engine.buckets().update_type("Maps".into(), PropsChange { properties }).await.map_err(|it| it.to_string())
+}
+
+async fn post(server: &Server, key: &str, body: Value) -> u16 {
+    server.request("POST", &Maps.key(key), None, &body).await.status
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deadline_that_one_side_extends_during_a_partition_holds_on_both() {
+    let (network, east, west) = two().await;
+    use_deadlines(&east).await.unwrap();
+    let until = |time: Duration| json!({"update": {"until_register": (EPOCH + network.now() + time).as_secs()}});
+    let keys: Vec<_> = (0..20).map(|key| key.to_string()).collect();
+    for key in &keys {
+        assert_eq!(post(&east, key, until(MINUTE)).await, 204);
+    }
+    sleep(Duration::from_secs(5)).await;
+    network.partition();
+    for key in &keys {
+        assert_eq!(post(&east, key, until(MINUTE * 60)).await, 204);
+    }
+    sleep(MINUTE + NOTICED_AFTER).await;
+    assert_eq!(west.get(&Maps.key("0")).await.status, 404);
+    let increment = async |key: &str| post(&west, key, json!({"update": {"n_counter": 1}})).await;
+    assert_eq!(increment("0").await, 503);
+
+    // These updates start as soon as the partition ends, before the catch-up has copied the new deadlines.
+    network.heal(Hints::LOST);
+    for key in &keys {
+        while increment(key).await == 503 {
+            sleep(Duration::from_millis(10)).await;
+        }
+    }
+    sleep(CAUGHT_UP_AFTER).await;
+    for (server, key) in keys.iter().flat_map(|key| [(&east, key), (&west, key)]) {
+        let map = server.get(&Maps.key(key)).await.body;
+        assert!(map["value"]["n_counter"] == 1 && map["expires_at"].is_string(), "{key}: {map}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn deadlines_are_refused_while_an_earlier_release_has_a_lease_in_any_datacenter() {
+    let (network, east, _west) = two().await;
+    for side in [EAST, WEST] {
+        let holder = Some(u128::from_be_bytes(*b"feed of 0.4.0..."));
+        let bound = Time((EPOCH + network.now() + MINUTE / 6).as_micros() as u64);
+        network.write(side, Update::Slot(side, 1, Slot { actor: ActorId(7), holder, version: 1 << 20, bound }));
+        assert!(use_deadlines(&east).await.unwrap_err().contains("expire_at_field cannot be set"));
+        sleep(MINUTE / 4).await;
+    }
+    use_deadlines(&east).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_ignored_removal_covers_a_map_that_has_not_arrived_yet() {
+    let (network, east, west) = two().await;
+    sleep(CAUGHT_UP_AFTER).await;
+    network.partition();
+    assert_eq!(post(&east, "k", json!({"update": {"s_set": {"add": ["a", "b"]}}})).await, 204);
+    let context = east.get(&Maps.key("k")).await.body["context"].take();
+    sleep(NOTICED_AFTER).await;
+    let removal = json!({"update": {"s_set": {"remove": "a"}}, "context": context});
+    assert_eq!(post(&west, "k?ignore_absent=true", removal).await, 204);
+    assert_eq!(west.get(&Maps.key("k")).await.status, 404);
+    network.heal(Hints::LOST);
+    sleep(CAUGHT_UP_AFTER).await;
+    for server in [east, west] {
+        assert_eq!(server.get(&Maps.key("k")).await.body["value"], json!({"s_set": ["b"]}));
+    }
+}

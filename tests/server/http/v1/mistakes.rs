@@ -1,0 +1,100 @@
+//! Writes that must not have an effect which their author did not intend, on the store that the environment selects.
+
+use serde_json::{Value as Json, json};
+
+use crate::requests::{in_counter, map, update};
+use crate::support::{Server, text};
+use crate::v1::{Client, key};
+
+#[test]
+fn an_ignored_removal_creates_neither_objects_nor_fields() {
+    let server = Server::start();
+    let client = &mut Client::of(&server);
+    let in_room = |operation| json!({ "update": { "players_set": operation } });
+    let (add, remove) = (json!({ "add": "ann" }), json!({ "remove": "ann" }));
+    for (bucket_type, add, mut remove) in
+        [("maps", in_room(&add), in_room(&remove)), ("sets", add.clone(), remove.clone())]
+    {
+        let path = &key(bucket_type, "room");
+        client.write("POST", path, add);
+        remove["context"] = client.get(path)["context"].take();
+        client.write("DELETE", path, Json::Null);
+        client.write("POST", &format!("{path}?ignore_absent=true"), remove);
+        assert_eq!(client.refused("GET", path, ""), "404 not_found");
+    }
+    for has_context in [false, true] {
+        let path = &key("maps", &has_context.to_string());
+        client.write("POST", path, json!({ "update": { "gone_map": in_room(&add), "kept_map": in_room(&add) } }));
+        let mut removal =
+            json!({ "update": { "gone_map": in_room(&remove), "kept_map": in_room(&remove), "n_counter": 1 } });
+        if has_context {
+            removal["context"] = client.get(path)["context"].take();
+        }
+        client.write("POST", path, json!({ "remove": "gone_map" }));
+        client.write("POST", &format!("{path}?ignore_absent=true"), removal);
+        assert_eq!(client.get(path)["value"], json!({ "kept_map": { "players_set": [] }, "n_counter": 1 }));
+    }
+}
+
+#[test]
+fn a_dotted_name_for_a_nested_field_is_refused_unless_such_a_field_exists() {
+    let (server, path) = (Server::start(), &key("maps", "k"));
+    let client = &mut Client::of(&server);
+    client.write("PUT", path, json!({ "value": { "stock_map": { "left_counter": 5, "in_map": {} } } }));
+    let (before, decrement) = (client.get(path), json!({ "update": { "stock_map.left_counter": -1 } }));
+    for body in [
+        decrement.clone(),
+        json!({ "update": { "stock_map": { "update": { "in_map.x_flag": true } } } }),
+        json!({ "remove": "stock_map.left_counter", "context": before["context"] }),
+        json!({ "require": [{ "field": ["stock_map.left_counter"], "at_most": 0 }], "update": { "n_counter": 1 } }),
+    ] {
+        assert_eq!(client.refused("POST", path, &body), "422 invalid", "{body}");
+        let error = text(&server.ombak(&["update", "maps/b", "k", &body.to_string()]).stderr);
+        assert!(error.contains("nest the operation"), "{body}: {error}");
+    }
+    assert_eq!(client.get(path), before);
+
+    server.connect().ask(&update("maps", "k", map(&[], &[in_counter("stock_map.left", 9)])));
+    client.write("POST", path, json!({ "update": { "site_map.xml_counter": 1 } }));
+    server.printed(&["update", "maps/b", "k", &decrement.to_string()]);
+    client.write("POST", path, decrement);
+    let read = client.get(path);
+    client.write("PUT", path, read);
+    assert_eq!(client.get(path)["value"]["stock_map.left_counter"], 7);
+}
+
+#[test]
+fn increments_accept_whole_numbers_with_a_decimal_point() {
+    let (server, path) = (Server::start(), &key("maps", "k"));
+    let client = &mut Client::of(&server);
+    client.write("POST", path, json!({ "update": { "a_counter": 5.0, "b_counter": { "decrement": 2.0 } } }));
+    for amount in [json!(0.5), json!(1e17), json!(true)] {
+        assert_eq!(client.refused("POST", path, json!({ "update": { "a_counter": amount } })), "422 invalid");
+    }
+    assert_eq!(client.get(path)["value"], json!({ "a_counter": 5, "b_counter": -2 }));
+}
+
+#[test]
+fn a_batch_stops_at_its_first_failure_and_a_retry_completes_it() {
+    let (server, path) = (Server::start(), "/v1/types/counters/buckets/b/write");
+    let client = &mut Client::of(&server);
+    let add = |key: &str| json!({ "key": key, "increment": 1 });
+    let debit = json!({ "key": "b", "require": [{ "at_least": 5 }], "decrement": 5 });
+    let batch = json!({ "writes": [add("a"), debit, add("b"), add("c")], "stop_on_failure": true }).to_string();
+    let send = |client: &mut Client| -> Json {
+        let body: Json = serde_json::from_str(&client.send("POST", path, &["Idempotency-Key: 1"], &batch).1).unwrap();
+        body["results"].as_array().unwrap().iter().map(|result| result["status"].clone()).collect()
+    };
+    assert_eq!(send(client), json!([204, 412, 424, 424]));
+    assert_eq!(server.printed(&["keys", "counters/b"]), "a\n");
+    client.write("POST", &key("counters", "b"), json!(5));
+    for _ in 0..2 {
+        assert_eq!(send(client), json!([204, 204, 204, 204]));
+        assert_eq!(["a", "b", "c"].map(|name| client.get(&key("counters", name))["value"].take()), [1, 1, 1]);
+    }
+    for options in
+        [r#""stop_on_failure": "true""#, r#""stop_on_failure": true, "stop_on_failure": false"#, r#""stop": true"#]
+    {
+        assert_eq!(client.refused("POST", path, format!(r#"{{"writes": [], {options}}}"#)), "422 invalid");
+    }
+}
