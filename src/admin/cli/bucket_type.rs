@@ -8,10 +8,8 @@ use clap::Subcommand;
 
 use super::call::call;
 use super::outcome::FAILED;
-use super::props::server_warning;
-use super::target::read_text;
+use super::props::{read_props, server_warning};
 use super::{CliError, Outcome};
-use crate::admin::config::with_durations_in_ms;
 use crate::admin::control::{self, BucketTypeEntry, BucketTypeState, ControlReply, PropsProblem, Request};
 use crate::domain::printable::line;
 
@@ -77,11 +75,8 @@ pub(super) async fn run_without(
     hidden: &[String],
 ) -> Result<Outcome, CliError> {
     let mut warning = None;
-    let mut read = |given: String| {
-        read_text("JSON", given.as_ref())
-            .map(with_durations_in_ms)
-            .inspect(|props| warning = control::unknown_properties(props))
-    };
+    let mut read =
+        |given: String| read_props(given.as_ref()).inspect(|props| warning = control::unknown_properties(props));
     let request = match command.to_owned() {
         BucketTypeCommand::Create { name, props_json } => {
             // As in Riak, an empty argument means no properties.

@@ -75,6 +75,7 @@ pub(crate) async fn run(args: &ChangesArgs, effective: &Effective) -> Result<Out
     let path =
         format!("/v1/types/{bucket_type}/buckets/{bucket}/changes?limit=1000&values={}&prefix={prefix}", args.values);
     let kept = args.token_file.as_deref().map(|file| load(file).map_err(|error| of_file(file, &error))).transpose()?;
+    args.bucket.check_over_http(&server).await;
     let mut reader = Reader { args, path, since: kept.flatten().or(args.since.clone()), failures: None };
     loop {
         let reason = match HttpClient::with(&server, async |client| reader.print(client).await).await {

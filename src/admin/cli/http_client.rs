@@ -9,6 +9,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value as Json;
 use tokio::net::TcpStream;
 use tokio_util::either::Either;
@@ -21,6 +22,7 @@ use crate::support::tls::Protocols;
 
 /// The pause before the next connection.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
+const TYPE_BYTES_MAX: usize = 128 * 1024 * 1024;
 const PROBLEM_BYTES_MAX: usize = 1024 * 1024;
 
 /// Why the work on a connection has ended early.
@@ -119,6 +121,14 @@ impl<'a> HttpClient<'a> {
         let timeout = self.server.timeout.saturating_add(wait);
         in_time(timeout, self.sender.ready()).await?.map_err(lost)?;
         in_time(timeout, self.sender.send_request(request)).await?.map_err(lost)
+    }
+
+    /// Unlike reading the properties of a type, this request is never denied. It omits types that the user cannot list.
+    pub(super) async fn listed_type(&mut self, name: &str) -> Option<Json> {
+        let path = format!("/v1/types?limit=1&prefix={}", utf8_percent_encode(name, NON_ALPHANUMERIC));
+        let body = self.get(&path, Duration::ZERO).await.ok()?;
+        let listed: Json = serde_json::from_slice(&self.whole(body, TYPE_BYTES_MAX).await.ok()?).ok()?;
+        listed["types"].get(0).filter(|entry| entry["name"] == name).cloned()
     }
 
     pub(super) async fn whole(&self, body: Incoming, bytes_max: usize) -> Result<Vec<u8>, Break> {

@@ -70,6 +70,7 @@ enum QuestionName {
 
 pub(crate) async fn run(args: &InspectArgs, data_dir: &Path) -> Result<Outcome, CliError> {
     let request = Request::Inspect { inspection: inspection(args)? };
+    args.object.bucket.check_locally(data_dir).await;
     let found = match control::ask(data_dir, &request).await? {
         ControlReply::Inspected { found } => found,
         other => return Err(CliError::of_reply(other)),

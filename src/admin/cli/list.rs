@@ -13,7 +13,7 @@ use super::target::BucketArgs;
 use super::{CliError, Outcome};
 use crate::admin::config::Effective;
 use crate::api::json::value::bytes;
-use crate::api::pbc::client::{IndexQuery, Listing};
+use crate::api::pbc::client::{Client, IndexQuery, Listing};
 
 #[derive(Debug, Args)]
 #[command(mut_arg("timeout", |timeout| timeout.help(
@@ -84,11 +84,18 @@ fn raw(text: &OsString) -> Bytes {
 }
 
 pub(crate) async fn buckets(args: &BucketsArgs, effective: &Effective) -> Result<Outcome, CliError> {
-    print("buckets", Listing::Buckets(raw(&args.bucket_type)), &args.list, effective).await
+    let client = args.list.server.server(effective).await?.connect().await?;
+    print("buckets", Listing::Buckets(raw(&args.bucket_type)), &args.list, client).await
 }
 
 pub(crate) async fn keys(args: &KeysArgs, effective: &Effective) -> Result<Outcome, CliError> {
-    print("keys", Listing::Keys(args.bucket.name()?), &args.list, effective).await
+    print(
+        "keys",
+        Listing::Keys(args.bucket.name()?),
+        &args.list,
+        args.bucket.connect(&args.list.server, effective).await?,
+    )
+    .await
 }
 
 pub(crate) async fn index(args: &IndexArgs, effective: &Effective) -> Result<Outcome, CliError> {
@@ -104,11 +111,11 @@ pub(crate) async fn index(args: &IndexArgs, effective: &Effective) -> Result<Out
     };
     // `$key` and `$bucket` have no terms.
     let name = if args.return_terms && !query.index.starts_with(b"$") { "results" } else { "keys" };
-    print(name, Listing::Index(Box::new(query)), &args.list, effective).await
+    print(name, Listing::Index(Box::new(query)), &args.list, args.bucket.connect(&args.list.server, effective).await?)
+        .await
 }
 
-async fn print(name: &str, listing: Listing, args: &ListArgs, effective: &Effective) -> Result<Outcome, CliError> {
-    let mut client = args.server.server(effective).await?.connect().await?;
+async fn print(name: &str, listing: Listing, args: &ListArgs, mut client: Client) -> Result<Outcome, CliError> {
     let mut pages = client.call_stream(&listing.request(args.server.timeout)).await?;
     let mut printer = ListPrinter::new(name, args.json);
     let mut continuation = None;

@@ -24,6 +24,7 @@ pub(crate) mod inspect;
 pub(crate) mod list;
 mod listeners;
 pub(crate) mod map;
+mod mistaken_type;
 pub(crate) mod monitor;
 pub(crate) mod node;
 mod outcome;
@@ -49,6 +50,7 @@ pub use self::cassandra::{CassandraCommand, DatabaseArg, SchemaArgs, SlotLine, p
 pub use self::config_show::ConfigCommand;
 pub(crate) use self::connection::{SecurityArgs, parse_timeout};
 pub use self::error::CliError;
+pub(crate) use self::mistaken_type::{BareName, warn_if_type};
 pub use self::outcome::Outcome;
 pub(crate) use self::output::ListPrinter;
 pub use self::output::{escaped, print, warn};

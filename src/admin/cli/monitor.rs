@@ -9,7 +9,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::output::{warn, write};
-use super::{CliError, Outcome, parse_bucket};
+use super::{CliError, Outcome, parse_bucket, warn_if_type};
 use crate::admin::control::{ControlError, MonitorReply, RequestFilter, RequestLine, request_monitor};
 use crate::domain::printable;
 
@@ -44,6 +44,7 @@ pub(crate) struct MonitorArgs {
 pub(crate) async fn run(args: &MonitorArgs, data_dir: &Path) -> Result<Outcome, CliError> {
     let bucket = args.bucket.as_deref().map(parse_bucket).transpose()?.map(|name| (name.bucket_type, name.bucket));
     let key_prefix = args.prefix.as_ref().map(|prefix| Bytes::copy_from_slice(prefix.as_bytes()));
+    warn_if_type(args.bucket.as_deref(), data_dir).await;
     let mut replies = request_monitor(data_dir, RequestFilter { bucket, key_prefix, only_errors: args.errors }).await?;
     let mut left = args.count.unwrap_or(u64::MAX);
     while left > 0 {

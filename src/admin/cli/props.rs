@@ -1,6 +1,6 @@
 //! `ombak props`: prints and changes the properties of a bucket.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
 use clap::Subcommand;
@@ -37,16 +37,20 @@ pub enum PropsCommand {
 
 pub(crate) async fn run(command: &PropsCommand, data_dir: &Path) -> Result<Outcome, CliError> {
     let (PropsCommand::Get(bucket) | PropsCommand::Set { bucket, .. } | PropsCommand::Reset(bucket)) = command;
+    bucket.check_locally(data_dir).await;
     let bucket = bucket.name().map(|name| (WireBytes(name.bucket_type), WireBytes(name.bucket)))?;
     let change = match command {
         PropsCommand::Get(_) => return Ok(Outcome::json(&call(data_dir, &Request::BucketProps { bucket }).await?)),
-        PropsCommand::Set { props_json, .. } => {
-            Request::SetBucketProps { bucket, props_json: with_durations_in_ms(read_text("JSON", props_json)?) }
-        }
+        PropsCommand::Set { props_json, .. } => Request::SetBucketProps { bucket, props_json: read_props(props_json)? },
         PropsCommand::Reset(_) => Request::ResetBucketProps { bucket },
     };
     call::<()>(data_dir, &change).await?;
     Ok(Outcome { warning: server_warning(data_dir, change).await, ..Outcome::default() })
+}
+
+/// Reads the JSON argument with properties.
+pub(super) fn read_props(given: &OsStr) -> Result<String, CliError> {
+    with_durations_in_ms(read_text("JSON", given)?).map_err(CliError::failed)
 }
 
 /// Asks the server whether the properties of a successful request take effect.

@@ -10,6 +10,7 @@ use hyper::{Method, StatusCode};
 use serde_json::{Value as Json, json};
 
 use super::http_client::{Break, HttpClient, lost, refused};
+use super::mistaken_type::BareName;
 use super::output::warn;
 use super::search_query::{HttpArgs, ProblemsArgs, QueryArgs, encoded, shown};
 use super::target::parse_bucket;
@@ -17,12 +18,14 @@ use super::{CliError, Outcome};
 use crate::admin::config::Effective;
 use crate::domain::key::BucketName;
 use crate::domain::search::{attached_text, bucket_term};
-use crate::search::solr::Schema;
+use crate::search::solr::{Schema, check_schema};
 use crate::support::sorting::CollectTree;
 use crate::support::text_file;
 
 /// No answer of Ombak is so large.
 const ANSWER_BYTES_MAX: usize = 128 * 1024 * 1024;
+const SCHEMA_ADVICE: &str = "A schema needs version=\"1.5\", <uniqueKey>_yz_id</uniqueKey>, the _yz_* fields and the \
+    _yz_str type. Download /search/schema/_yz_default from the server, and add your fields to it";
 const DETACHED: &str = "_dont_index_";
 
 #[derive(Debug, Subcommand)]
@@ -100,7 +103,12 @@ pub(crate) async fn run(command: &SearchCommand, effective: &Effective) -> Resul
                 }
                 outcome.warning = api.mistaken_type(&buckets).await;
             }
-            SearchCommand::Delete(args) => api.delete(&args.index, &buckets).await?,
+            SearchCommand::Delete(args) => {
+                for name in args.buckets.iter().filter_map(|bucket| BareName::of(bucket)) {
+                    name.warn_if(api.0.listed_type(name.0).await.is_some());
+                }
+                api.delete(&args.index, &buckets).await?;
+            }
             SearchCommand::Query(args) => outcome = args.outcome(&api.ask(Method::GET, &args.path(), None).await?),
             SearchCommand::Problems(args) => outcome = args.outcome(&api.ask(Method::GET, &args.path(), None).await?),
             SearchCommand::List(_) => {
@@ -234,6 +242,8 @@ impl Api<'_> {
             let unreadable =
                 |error| CliError::Argument { argument: "--schema", reason: format!("{}: {error}", file.display()) };
             let xml = text_file::read(file).map_err(|error| Break::Output(unreadable(error)))?;
+            check_schema(xml.as_bytes())
+                .map_err(|error| Break::Refused(format!("Error storing schema: {error}\n{SCHEMA_ADVICE}")))?;
             if let Some(fields) = Schema::parse(xml.as_bytes()).ok().and_then(|schema| schema.unsupported_fields()) {
                 warn(format_args!("some fields use unsupported classes and cannot be searched: {fields}"));
             }
@@ -257,15 +267,9 @@ impl Api<'_> {
         Ok(())
     }
 
-    /// Unlike reading the properties of a type, this request is never denied. It omits types that the user cannot list.
-    async fn listed_type(&mut self, name: &str) -> Option<Json> {
-        let listed = self.ask(Method::GET, &format!("/v1/types?limit=1&prefix={}", encoded(name)), None).await.ok()?;
-        listed["types"].get(0).filter(|entry| entry["name"] == name).cloned()
-    }
-
     async fn warn_of_excluded_buckets(&mut self, bucket_type: &str) {
         let name = bucket_type.escape_debug();
-        let Some(listed) = self.listed_type(bucket_type).await else {
+        let Some(listed) = self.0.listed_type(bucket_type).await else {
             warn(format_args!(
                 "cannot list the buckets of {name}: any that set their own search_index were not attached"
             ));
@@ -285,7 +289,7 @@ impl Api<'_> {
     /// Warns about the first argument without a slash that is also the name of a bucket type.
     async fn mistaken_type(&mut self, buckets: &[Bucket]) -> Option<String> {
         for Bucket { name, .. } in buckets.iter().filter(|it| it.id.is_default_type() && !it.name.contains('/')) {
-            if self.listed_type(name).await.is_some() {
+            if self.0.listed_type(name).await.is_some() {
                 let name = name.escape_debug();
                 return Some(format!(
                     "attached the bucket default/{name}, not the bucket type {name}: to attach a type, use `--type {name}`"

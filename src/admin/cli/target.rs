@@ -3,6 +3,7 @@
 use std::ffi::{OsStr, OsString};
 use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -10,7 +11,8 @@ use bytes::Bytes;
 use clap::Args;
 
 use super::CliError;
-use super::connection::ServerArgs;
+use super::connection::{Server, ServerArgs};
+use super::mistaken_type::{BareName, warn_if_type};
 use crate::admin::config::Effective;
 use crate::api::pbc::client::Client;
 use crate::domain::key::BucketName;
@@ -37,7 +39,7 @@ pub struct BucketArgs {
 #[derive(Debug, Args)]
 pub(super) struct ObjectArgs {
     #[command(flatten)]
-    bucket: BucketArgs,
+    pub(super) bucket: BucketArgs,
     /// Key of the object
     key: OsString,
 }
@@ -52,6 +54,31 @@ pub(super) struct ObjectName {
 impl BucketArgs {
     pub(super) fn name(&self) -> Result<BucketName, CliError> {
         parse_bucket(&self.bucket)
+    }
+
+    /// Warns if the argument is the name of a bucket type.
+    pub(super) async fn check_locally(&self, data_dir: &Path) {
+        warn_if_type(Some(&self.bucket), data_dir).await;
+    }
+
+    /// The same for a command that uses HTTP.
+    pub(super) async fn check_over_http(&self, server: &Server) {
+        if let Some(name) = BareName::of(&self.bucket) {
+            name.check_over_http(server).await;
+        }
+    }
+
+    /// Connects over Protocol Buffers, and warns if the argument is the name of a bucket type.
+    pub(super) async fn connect(&self, args: &ServerArgs, effective: &Effective) -> Result<Client, CliError> {
+        let server = args.server(effective).await?;
+        let mut client = server.connect().await?;
+        let Some(name) = BareName::of(&self.bucket) else { return Ok(client) };
+        // Over PBC, asking for a missing type counts as a failed request. With a login, it could be logged as denied.
+        let is_checked = args.host.is_none() && name.check_locally(&effective.config.data_dir).await;
+        if !is_checked && server.entry.login.is_none() {
+            name.check_over_pbc(&mut client).await?;
+        }
+        Ok(client)
     }
 }
 
@@ -88,7 +115,7 @@ impl Target {
     }
 
     pub(super) async fn connect(&self, effective: &Effective) -> Result<Client, CliError> {
-        Ok(self.server.server(effective).await?.connect().await?)
+        self.object.bucket.connect(&self.server, effective).await
     }
 }
 

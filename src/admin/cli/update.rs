@@ -12,8 +12,10 @@ use super::target::{ObjectName, Target, parse_context, parse_quorum, read_text};
 use super::{CliError, Outcome};
 use crate::admin::config::{Effective, MapOpLayout};
 use crate::api::json::operation::Parser;
-use crate::api::pbc::client::{Client, DtFetchReq, DtUpdateReq};
-use crate::domain::datatype::{DataType, Operation};
+use crate::api::pbc::client::{Client, ClientError, DtFetchReq, DtUpdateReq};
+use crate::domain::cell::FieldName;
+use crate::domain::datatype::dotted::{self, DottedField};
+use crate::domain::datatype::{DataType, FieldValue, Operation, Value};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -92,6 +94,7 @@ pub(crate) async fn run(args: &UpdateArgs, effective: &Effective) -> Result<Outc
             Some(_) => warn(format!("{reason}. Sending it anyway because --host was given")),
         }
     }
+    check_dotted_names(&mut client, &name, &dotted::fields(&operation, &conditions)).await?;
     let request = DtUpdateReq {
         bucket: Some(name.bucket),
         key: Some(name.key),
@@ -112,17 +115,44 @@ pub(crate) async fn run(args: &UpdateArgs, effective: &Effective) -> Result<Outc
     if args.return_body { print(updated) } else { Ok(Outcome::default()) }
 }
 
-/// Asks the server for the data type of the bucket type. The reply to a fetch has it even if the object does not exist.
-/// So this asks for an unlikely key: the object itself may be too large for an answer, or wait for its memory.
-async fn ask_datatype(client: &mut Client, name: &ObjectName) -> Result<DataType, CliError> {
-    let request = DtFetchReq {
+fn fetch_request(name: &ObjectName, key: Bytes) -> DtFetchReq {
+    DtFetchReq {
         bucket: Some(name.bucket.clone()),
-        key: Some(Bytes::from_static(b"\xff")),
+        key: Some(key),
         r#type: Some(name.bucket_type.clone()),
         include_context: Some(false),
         ..DtFetchReq::default()
+    }
+}
+
+/// Protocol Buffers requests may use any name, so the command reads the map and checks dotted names itself.
+async fn check_dotted_names(client: &mut Client, name: &ObjectName, fields: &[DottedField]) -> Result<(), CliError> {
+    if fields.is_empty() {
+        return Ok(());
+    }
+    let value = match client.fetch_data_type(fetch_request(name, name.key.clone())).await {
+        Err(ClientError::Refused { .. }) => {
+            warn("a dot in a field name does not select a nested field, and the map cannot be read to check the name");
+            None
+        }
+        fetched => fetched?.value,
     };
-    match client.fetch_data_type(request).await {
+    let Some(Value::Map(map)) = value else { return Ok(()) };
+    dotted::check(fields, |path| has_field(&map, path.fields())).map_err(|error| CliError::failed(error.to_string()))
+}
+
+fn has_field(map: &[(FieldName, FieldValue)], path: &[FieldName]) -> bool {
+    let Some((first, rest)) = path.split_first() else { return true };
+    match map.iter().find(|(name, _)| name == first) {
+        Some((_, FieldValue::Map(inner))) => has_field(inner, rest),
+        found => found.is_some(),
+    }
+}
+
+/// Asks the server for the data type of the bucket type. The reply to a fetch has it even if the object does not exist.
+/// So this asks for an unlikely key: the object itself may be too large for an answer, or wait for its memory.
+async fn ask_datatype(client: &mut Client, name: &ObjectName) -> Result<DataType, CliError> {
+    match client.fetch_data_type(fetch_request(name, Bytes::from_static(b"\xff"))).await {
         Err(error) if error.to_string().contains("Permission denied") => Err(CliError::failed(format!(
             "{error} (the command tried to read the object to find its data type. Pass --as DATATYPE to skip that \
              read, so that an update without conditions needs only the riak_kv.put permission)"

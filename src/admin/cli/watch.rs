@@ -47,6 +47,7 @@ pub(crate) async fn run(args: &WatchArgs, effective: &Effective) -> Result<Outco
     let name = args.object.object()?;
     let [bucket_type, bucket, key] = [&name.bucket_type, &name.bucket, &name.key].map(|name| segment(name));
     let server = args.server.http_server(effective).await?;
+    args.object.bucket.check_over_http(&server).await;
     let mut watcher = Watcher {
         path: format!("/v1/types/{bucket_type}/buckets/{bucket}/keys/{key}/watch"),
         printed: 0,

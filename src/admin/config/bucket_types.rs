@@ -8,7 +8,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value as Json, json};
 
-use super::units::{parse_duration_in, parse_switch};
+use super::units::{parse_setting_ms, parse_switch};
 use crate::support::sorting::DynSort;
 use crate::support::text_file;
 
@@ -102,23 +102,30 @@ fn of_entry((name, value): (String, toml::Value)) -> Result<(String, Json), Stri
     for property in DURATIONS {
         if let Some(text) = props[property].as_str() {
             props[property] =
-                parse_duration_in(text, "ms").map_err(|reason| format!("{property} of {name:?}: {reason}"))?.into();
+                parse_setting_ms(property, text).map_err(|reason| format!("{property} of {name:?}: {reason}"))?.into();
         }
     }
     Ok((name, props))
 }
 
-/// Converts durations such as `"1d"` in `{"props":{…}}` to milliseconds. Invalid input is left for the server to reject.
-pub(crate) fn with_durations_in_ms(props_json: String) -> String {
-    let Ok(mut json) = serde_json::from_str::<Json>(&props_json) else { return props_json };
-    let mut is_changed = false;
+/// Converts durations such as `"1d"` in `{"props":{…}}` to milliseconds. The server rejects other mistakes.
+pub(crate) fn with_durations_in_ms(props_json: String) -> Result<String, String> {
+    let has_text = |property: &str| {
+        let is_text = |rest: &str| rest.trim_start_matches(|c: char| c == ':' || c.is_whitespace()).starts_with('"');
+        props_json.split(&format!("\"{property}\"")).skip(1).any(is_text)
+    };
+    // Like Riak, the server accepts some invalid JSON.
+    if !DURATIONS.into_iter().any(has_text) {
+        return Ok(props_json);
+    }
+    let mut json: Json = serde_json::from_str(&props_json).map_err(|error| format!("invalid JSON: {error}"))?;
     for property in DURATIONS {
-        if let Some(Ok(ms)) = json["props"][property].as_str().map(|text| parse_duration_in(text, "ms")) {
-            json["props"][property] = ms.into();
-            is_changed = true;
+        if let Some(text) = json["props"][property].as_str() {
+            json["props"][property] =
+                parse_setting_ms(property, text).map_err(|reason| format!("{property}: {reason}"))?.into();
         }
     }
-    if is_changed { json.to_string() } else { props_json }
+    Ok(json.to_string())
 }
 
 /// All declarations. An empty `dir` means none. The error and each warning are one line, which names its file.
@@ -196,7 +203,7 @@ fn read(path: &Path) -> io::Result<Declaration> {
                 "the file is empty; write a data type such as map, or JSON properties in the form {\"props\":{…}}",
             ));
         }
-        json if json.starts_with('{') => json.to_owned(),
+        json if json.starts_with('{') => with_durations_in_ms(json.to_owned()).map_err(io::Error::other)?,
         word if !word.contains(|c: char| c.is_whitespace() || c == '{') => {
             json!({ "props": { "datatype": word } }).to_string()
         }

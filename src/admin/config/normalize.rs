@@ -4,7 +4,7 @@ use figment::value::{Num, Value};
 use tracing::level_filters::LevelFilter;
 
 use super::layers::Sources;
-use super::units::{parse_duration_in, parse_size, parse_switch};
+use super::units::{parse_setting_ms, parse_size, parse_switch};
 use super::values::OFF;
 
 /// The keys whose values are fixed words, which count in any case.
@@ -53,12 +53,12 @@ pub(super) fn normalize(key: &str, value: Value, default: &Value, sources: &Sour
         Value::Bool(..) => parse_switch(text)?.into(),
         Value::Num(..) if has("bytes") => parse_size(text)?.into(),
         Value::Num(_, Num::U32(_)) if has("ms") => {
-            let ms = parse_duration_in(text, "ms")?;
+            let ms = parse_setting_ms(key, text)?;
             u32::try_from(ms)
                 .map_err(|_| format!("{ms} ms is more than the maximum of {} ms, about 49 days", u32::MAX))?
                 .into()
         }
-        Value::Num(..) if has("ms") => parse_duration_in(text, "ms")?.into(),
+        Value::Num(..) if has("ms") => parse_setting_ms(key, text)?.into(),
         Value::Num(..) => text.replace('_', "").parse::<u64>().map_or(value, Value::from),
         Value::String(..) if has("listen") && text != "0" && parse_switch(text) == Ok(false) => OFF.into(),
         _ => text.into(),

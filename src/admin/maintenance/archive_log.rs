@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::directory::failed;
 use super::{DAMAGED, archive_url};
-use crate::admin::cli::{CliError, ListPrinter, Outcome, parse_bucket, warn};
+use crate::admin::cli::{CliError, ListPrinter, Outcome, parse_bucket, warn, warn_if_type};
 use crate::admin::config::{Settings, parse_history};
 use crate::backup::archive::{LogCoverage, LogQuery, LoggedWrite, Moment};
 
@@ -47,6 +47,7 @@ pub(crate) struct ArchiveLogArgs {
 impl ArchiveLogArgs {
     pub(super) async fn run(&self, settings: &Settings) -> Result<Outcome, CliError> {
         let (query, storage) = (self.query()?, archive_url::open(settings, self.url.as_ref())?);
+        warn_if_type(Some(&self.bucket), &settings.config.data_dir).await;
         let (mut list, mut is_empty) = (ListPrinter::new("writes", self.json), true);
         let listing = query.run(&storage, |write| {
             is_empty = false;

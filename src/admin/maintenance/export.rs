@@ -12,7 +12,7 @@ use super::directory::{check_stopped, failed};
 use super::output::{Output, interrupted, is_stdout};
 use super::staleness::{warn_if_behind, warn_if_server_is_stale, warn_if_stale};
 use super::terminal::{self, objects_text};
-use crate::admin::cli::{CliError, Outcome, parse_bucket};
+use crate::admin::cli::{BareName, CliError, Outcome, parse_bucket};
 use crate::admin::config::Settings;
 use crate::admin::control::{self, ControlError};
 use crate::admin::server::with_engine;
@@ -71,10 +71,11 @@ impl ExportArgs {
         let writer = BufWriter::with_capacity(BUFFER_BYTES, bar.wrap_write(output.writer().map_err(unwritten)?));
         let is_terminal = !is_file && io::stdout().is_terminal();
         let mut sink = Sink { writer, is_terminal, undecided: Vec::new(), error: None };
+        let bare_name = self.bucket.as_deref().and_then(BareName::of);
         let ended = tokio::select! {
             biased;
             Ok(()) = interrupted(), if is_file => return Err(failed("the export was interrupted; no file was created")),
-            ended = write_all(bucket, expiry_at, &mut sink, settings) => ended,
+            ended = write_all(bucket, bare_name, expiry_at, &mut sink, settings) => ended,
         };
         match sink.error.take().map_or_else(|| sink.writer.flush(), Err) {
             // The reader has all that it wants.
@@ -101,15 +102,22 @@ impl ExportArgs {
 
 async fn write_all(
     bucket: Option<BucketName>,
+    bare_name: Option<BareName<'_>>,
     expiry_at: Option<Duration>,
     sink: &mut impl LineSink,
     settings: &Settings,
 ) -> Result<Counts, CliError> {
     let config = &settings.config;
+    if let Some(name) = bare_name {
+        name.check_locally(&config.data_dir).await;
+    }
     let ended = match control::request_export(&config.data_dir, bucket.clone(), expiry_at, sink).await {
         Err(ControlError::NoServer { .. }) => {
             check_stopped(config)?;
             let exported = with_engine(settings, async |engine| {
+                if let Some(name) = bare_name {
+                    name.warn_if(engine.buckets().find_type(name.0.as_bytes()).is_some());
+                }
                 warn_if_behind(engine.datacenters(), export(engine, bucket, expiry_at, Spill::default(), sink)).await.0
             });
             exported.await.map_err(failed)?.map_err(|error| error.to_string())

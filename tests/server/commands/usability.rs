@@ -81,3 +81,64 @@ fn messages_name_the_command_or_flag_to_use() {
         fails(&server, line, "--data-dir");
     }
 }
+
+#[test]
+fn an_ambiguous_or_invalid_retention_is_refused_with_its_cause() {
+    let server = Server::start();
+    let advice = r#"write "6m" for minutes, or "6months" for months"#;
+    for command in ["props set maps/b", "bucket-type create t", "bucket-type update maps"] {
+        fails(&server, &format!(r#"{command} {{"props":{{"expire_after_ms":"6M"}}}}"#), advice);
+    }
+    fails(&server, r#"props set b {"props":{"changes_retention_ms":"1y6M"}}"#, "1y6months");
+    fails(&server, r#"props set b {"props":{"expire_after_ms":"P1D"}}"#, "The units are");
+    fails(&server, r#"props set b {"props":{"expire_after_ms":"1h"},}"#, "trailing comma");
+    for (given, ms) in [("6Months", 6 * 2_630_016_000_u64), ("6MIN", 360_000), ("6MS", 6)] {
+        printed(&server, &format!(r#"props set b {{"props":{{"expire_after_ms":"{given}"}}}}"#));
+        assert_eq!(json_of(&server, "props get b")["props"]["expire_after_ms"], ms);
+    }
+    for (key, value) in [
+        ("OMBAK_EXPIRE_AFTER_MS_DEFAULT", "6M"),
+        ("OMBAK_ARCHIVE_RETENTION_MS", "6M"),
+        ("OMBAK_BUCKET_TYPES", r#"{"t": {"expire_after_ms": "6M"}}"#),
+    ] {
+        let output = ombak().args(["config", "check"]).env(key, value).output().unwrap();
+        assert!(!output.status.success() && text(&output.stderr).contains(advice), "{output:?}");
+    }
+}
+
+#[test]
+fn commands_warn_when_a_bucket_has_the_name_of_a_type() {
+    let mut server = Server::start();
+    let warns = |server: &Server, line: &str| {
+        text(&server.ombak(&line.split(' ').collect::<Vec<_>>()).stderr).contains("not the bucket type")
+    };
+    let remote = format!("del @ k --host {}", server.address);
+    for line in ["props reset @", "keys @", "watch @ k --events 1", &remote] {
+        let warnings = ["maps", "default/maps", "other"].map(|bucket| warns(&server, &line.replace('@', bucket)));
+        assert_eq!(warnings, [true, false, false], "{line}");
+    }
+    for line in [
+        "get maps k",
+        "put maps k v",
+        "fetch maps k",
+        "update maps k 5",
+        "index maps i_int 1",
+        "inspect maps k count",
+        "changes maps",
+        "search delete i maps",
+        "export maps",
+    ] {
+        assert!(warns(&server, line), "{line}");
+    }
+    server.kill();
+    assert!(warns(&server, "export maps"));
+}
+
+#[test]
+fn an_incomplete_schema_is_refused_with_what_it_needs() {
+    let server = Server::start();
+    let file = server.data_dir.with_extension("xml");
+    std::fs::write(&file, r#"<schema><fields><field name="a" type="int"/></fields></schema>"#).unwrap();
+    let error = text(&server.ombak(&["search", "create", "i", "--schema", file.to_str().unwrap()]).stderr);
+    assert!(error.contains("<uniqueKey>_yz_id</uniqueKey>") && error.contains("_yz_default"), "{error}");
+}

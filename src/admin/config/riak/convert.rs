@@ -10,7 +10,7 @@ use super::keys::{Rule, counterpart};
 use crate::admin::config::check::OBJECT_BYTES_MAX;
 use crate::admin::config::keys::SECTION;
 use crate::admin::config::layers::{Layer, LayerSource, to_dict};
-use crate::admin::config::units::{parse_duration_in, parse_size, parse_switch};
+use crate::admin::config::units::{parse_duration_in, parse_size, parse_switch, refuse_ambiguous_unit};
 use crate::admin::config::{ConfigError, OFF, Settings, Sources};
 
 /// The backends of Riak: the beginning of their keys, and their name in `storage_backend`.
@@ -137,7 +137,7 @@ fn converted(file: &RiakConf, key: &str, value: &str, notes: &mut Vec<String>) -
         Rule::Age if key.starts_with("leveldb.") && !is_on(file, "leveldb.expiration")? => {
             return Err(Left::Needless("leveldb.expiration is not on".to_owned()));
         }
-        Rule::Age => age(&word)?,
+        Rule::Age => refuse_ambiguous_unit(&value).and_then(|()| age(&word))?,
         Rule::Expiration => {
             parse_switch(&value)?;
             return Err(Left::Needless("this setting only enables leveldb.expiration.retention_time".to_owned()));
