@@ -10,12 +10,13 @@ import eventSource from "./eventsource.mjs";
 import feed from "./feed.mjs";
 import search from "./search.mjs";
 import lists from "./lists.mjs";
+import maps from "./maps.mjs";
 import objects from "./objects.mjs";
 import { Server } from "./server.mjs";
 import table from "./table.mjs";
 import views from "./views.mjs";
 
-const tests = Object.entries({ ...dataTypes, ...objects, ...conflicts, ...bytes, ...lists, ...feed, ...eventSource, ...search, ...table, ...views, ...access });
+const tests = Object.entries({ ...dataTypes, ...objects, ...conflicts, ...bytes, ...lists, ...feed, ...eventSource, ...search, ...table, ...maps, ...views, ...access });
 const context = await launch();
 let passed = 0;
 let failed = 0;

@@ -15,10 +15,11 @@ server.update("maps/users", "alice", {
     visits_counter: 1284,
   },
 });
-const context = await launch({ viewport: { width: 860, height: 640 }, deviceScaleFactor: 2 });
+const context = await launch({ viewport: { width: 1060, height: 640 }, deviceScaleFactor: 2 });
 const tab = await Tab.create(context, server);
 await tab.openKey("maps/users", "alice");
 for (const text of ["115.22", "billing", "gamelan"]) await tab.sees(text);
+await tab.page.locator("#sidebar [aria-current=true]").waitFor();
 await tab.page.screenshot({ path: process.argv[2] });
 await context.browser().close();
 await server.kill();

@@ -8,7 +8,7 @@ import { percentEncode, toArray, toBase64, toSegment } from "./bytes.js";
 /** @import { Bytes } from "./bytes.js" */
 /** @typedef {[string, Bytes | number | null | undefined][]} Query */
 /** @typedef {{"If-Match": string} | {"If-None-Match": "*"}} Condition */
-/** @typedef {{method?: string, body?: unknown, condition?: Condition, signal?: AbortSignal, login?: string}} Options */
+/** @typedef {{method?: string, body?: unknown, json?: string, condition?: Condition, signal?: AbortSignal, login?: string}} Options */
 
 /** @type {string | undefined} */
 let currentLogin;
@@ -71,14 +71,14 @@ export function queryOf(query) {
 
 /**
  * @param {string} path below /v1
- * @param {Options} options
+ * @param {Options} options `json` is a body that is sent as it is
  */
-export async function request(path, { method = "GET", body, condition, signal, login = currentLogin } = {}) {
+export async function request(path, { method = "GET", body, json = JSON.stringify(body), condition, signal, login = currentLogin } = {}) {
   const headers = new Headers(condition);
   if (login) headers.set("Authorization", login);
-  if (body !== undefined) headers.set("Content-Type", "application/json");
+  if (json !== undefined) headers.set("Content-Type", "application/json");
   /** @type {RequestInit} */
-  const init = { method, headers, signal, body: JSON.stringify(body), credentials: "omit", cache: "no-store" };
+  const init = { method, headers, signal, body: json, credentials: "omit", cache: "no-store" };
   const response = await fetch(`${location.origin}/v1${path}`, init).catch(() => Promise.reject(noAnswer(method)));
   if (response.ok) return response;
   if (response.status === 401 && login === currentLogin) logins.dispatchEvent(new Event("needed"));

@@ -2,7 +2,8 @@
 
 import { fromHex, joinField, toArray, toHex } from "./bytes.js";
 import { button, fill, h, labelled, messageOf, select } from "./dom.js";
-import { indented } from "./json.js";
+import { indented, jsonFault } from "./json.js";
+import { showBytes } from "./show.js";
 
 /** @import { Bytes } from "./bytes.js" */
 /**
@@ -12,7 +13,29 @@ import { indented } from "./json.js";
 
 /** Browsers stall on controls with much more. */
 const EDITABLE_BYTES_MAX = 256 * 1024;
+const FIELD_KINDS = ["register", "counter", "flag", "set", "map"];
 const VERBATIM = { autocomplete: "off", autocapitalize: "off", autocorrect: "off", spellcheck: "false" };
+
+/** @param {Bytes} bytes */
+function checkEditable(bytes) {
+  if (toArray(bytes).length > EDITABLE_BYTES_MAX) throw new Error("Values larger than 256 KiB cannot be edited in the console.");
+}
+
+/**
+ * @param {string} label
+ * @param {string} initial
+ * @returns {Editor<string>} the text as it was typed, because parsing would round numbers
+ */
+export function jsonEditor(label, initial) {
+  checkEditable(initial);
+  const input = h("textarea", { ...VERBATIM, class: "json", rows: 16 }, initial);
+  function read() {
+    const fault = jsonFault(input.value);
+    if (fault) throw new Error(`This is not valid JSON: ${fault}`);
+    return input.value;
+  }
+  return { node: labelled(label, input), read };
+}
 
 /**
  * Takes text or hex. Bytes that a control would alter or hide, such as mixed line endings, can only be edited as hex.
@@ -21,7 +44,7 @@ const VERBATIM = { autocomplete: "off", autocapitalize: "off", autocorrect: "off
  * @returns {Editor<Bytes>}
  */
 export function bytesEditor(label, initial = "", lines = 1) {
-  if (toArray(initial).length > EDITABLE_BYTES_MAX) throw new Error("Values larger than 256 KiB cannot be edited in the console.");
+  checkEditable(initial);
   const input = lines > 1 ? h("textarea", { ...VERBATIM, rows: lines }) : h("input", VERBATIM);
   const format = select(["text", "hex"], { "aria-label": `Format of ${label}` });
   let hex = false;
@@ -81,7 +104,7 @@ export function amountEditor() {
  * @template T
  * @param {string[]} kinds
  * @param {(kind: string) => Editor<T>} editorFor
- * @returns {Editor<{kind: string, content: T}>}
+ * @returns {Editor<{kind: string, content: T}> & {choice: HTMLSelectElement}}
  */
 export function kindEditor(kinds, editorFor) {
   const kind = select(kinds);
@@ -93,19 +116,43 @@ export function kindEditor(kinds, editorFor) {
   });
   return {
     node: h("div", {}, kinds.length > 1 && labelled("Kind", kind), slot),
+    choice: kind,
     read: () => ({ kind: kind.value, content: editor.read() }),
   };
 }
 
-/** @returns {Editor<object>} the operation that writes one field of a map */
+/**
+ * A name may be typed with its suffix, as tables and queries show it. The suffix then selects the kind.
+ * @returns {Editor<object>} the operation that writes one field of a map
+ */
 export function fieldEditor() {
   const name = bytesEditor("Field name");
-  const value = kindEditor(["register", "counter", "flag", "set", "map"], operationEditor);
-  function read() {
-    const { kind, content } = value.read();
-    return { update: { [joinField(name.read(), kind)]: content } };
+  const value = kindEditor(FIELD_KINDS, operationEditor);
+  const result = h("p", { class: "hint" });
+  let isEdited = false;
+  function fullName() {
+    const [typed, kind] = [name.read(), value.choice.value];
+    return joinField(typeof typed === "string" && typed.endsWith(`_${kind}`) ? typed.slice(0, -kind.length - 1) : typed, kind);
   }
-  return { node: h("div", {}, name.node, value.node), read };
+  function showResult() {
+    try {
+      fill(result, "Stored as ", showBytes(fullName()));
+    } catch {
+      // The hexadecimal name is incomplete.
+      fill(result);
+    }
+  }
+  // This waits for the whole name, because "user_settings" passes through "user_set".
+  name.node.addEventListener("change", ({ target }) => {
+    const kind = FIELD_KINDS.find((kind) => target instanceof HTMLInputElement && target.value.endsWith(`_${kind}`));
+    if (!kind || kind === value.choice.value || isEdited) return;
+    value.choice.value = kind;
+    value.choice.dispatchEvent(new Event("change"));
+  });
+  value.node.addEventListener("input", () => (isEdited = true));
+  name.node.addEventListener("input", showResult);
+  value.choice.addEventListener("change", showResult);
+  return { node: h("div", {}, name.node, result, value.node), read: () => ({ update: { [fullName()]: value.read().content } }) };
 }
 
 /**

@@ -5,10 +5,12 @@ import { counterButtons } from "./counter.js";
 import { createKey } from "./create.js";
 import { ask } from "./dialog.js";
 import { button, fill, h, messageOf, setText } from "./dom.js";
+import { expiryNote } from "./expiry.js";
 import { loader } from "./live.js";
 import { mapPanel } from "./map.js";
 import { askToReplace, deleteKey } from "./object.js";
 import { Part } from "./part.js";
+import { editAsJson } from "./replace.js";
 import { heading } from "./route.js";
 import { addMemberButton, setPanel } from "./set.js";
 import { changing, showBytes, showInteger, spell } from "./show.js";
@@ -103,6 +105,8 @@ export function keyView(names, signal) {
   let body;
   const kind = h("span", { class: "kind" });
   const link = h("span", { class: "state", role: "status" });
+  const expiry = expiryNote();
+  const edit = button("Edit as JSON", () => editAsJson(part, spell(names[2])), { hidden: true });
   const deletion = button("Delete key", () => askToDelete(part, names[2], shown), { class: "loss", hidden: true });
   const ended = h("p", { class: "problem", role: "alert" });
   const slot = h("div", { tabindex: -1 });
@@ -110,13 +114,15 @@ export function keyView(names, signal) {
   const { problem, refresh } = loader(signal, async () => {
     const state = await completed(latest, part);
     if (!body || state.type !== shown.type) {
-      if ([slot, deletion].some((node) => node.contains(document.activeElement))) slot.focus();
+      if ([slot, edit, deletion].some((node) => node.contains(document.activeElement))) slot.focus();
       body = bodyFor(state.type, names, part);
       fill(slot, body.node);
       setText(kind, state.type ?? "");
+      edit.hidden = state.type !== "map";
       deletion.hidden = state.type === null;
     }
     shown = state;
+    expiry.show(state.expires_at);
     body.show(state);
     part.events.dispatchEvent(new Event("change"));
   });
@@ -140,5 +146,5 @@ export function keyView(names, signal) {
     },
     (error) => showLink(isPassing(error) ? "Reconnecting" : "Not live", messageOf(error)),
   );
-  return [heading(names, kind, link, h("span", { class: "end" }, deletion)), ended, problem, slot];
+  return [heading(names, kind, link, expiry.node, h("span", { class: "end" }, edit, deletion)), ended, problem, slot];
 }

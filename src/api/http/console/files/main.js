@@ -9,6 +9,7 @@ import { keyView } from "./key.js";
 import { loginView } from "./login.js";
 import { parseRoute } from "./route.js";
 import { searchView } from "./search.js";
+import { followBuckets } from "./sidebar.js";
 import { followStatus, server } from "./status.js";
 
 const main = byId("view");
@@ -62,6 +63,7 @@ function start() {
   window.addEventListener("hashchange", showView, { signal });
   logins.addEventListener("needed", showLogin, { signal });
   followStatus(signal);
+  followBuckets(byId("sidebar"), signal);
   showView();
 }
 

@@ -3,7 +3,7 @@
 import { h } from "./dom.js";
 import { linkTo } from "./route.js";
 
-/** @type {Map<number, {top: number, link?: string | null}>} by the id of an entry of the history */
+/** @type {Map<number, {top: number, inTable: ScrollToOptions, link?: string | null}>} by the id of an entry of the history */
 const places = new Map();
 
 /**
@@ -18,12 +18,16 @@ export function keepPlace(list, signal) {
   /** @type {string | null | undefined} */
   let link;
   list.addEventListener("focusin", () => (link = document.activeElement?.getAttribute("href")));
-  signal.addEventListener("abort", () => places.has(id) || places.set(id, { top: scrollY, link }));
+  const table = () => list.querySelector(".scrolling");
+  signal.addEventListener("abort", () => {
+    if (!places.has(id)) places.set(id, { top: scrollY, inTable: { top: table()?.scrollTop, left: table()?.scrollLeft }, link });
+  });
   return () => {
     const place = places.get(id);
     if (!place) return;
     places.delete(id);
     [...list.querySelectorAll("a")].find((a) => a.getAttribute("href") === place.link)?.focus();
+    table()?.scrollTo(place.inTable);
     scrollTo(0, place.top);
   };
 }

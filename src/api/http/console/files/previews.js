@@ -3,6 +3,7 @@
 import { get, hasCode } from "./api.js";
 import { splitField, toArray } from "./bytes.js";
 import { h, keyedRows, setText } from "./dom.js";
+import { expiryNote } from "./expiry.js";
 import { linkTo } from "./route.js";
 import { changing, plural, showBytes, showInteger, showSummary, spell } from "./show.js";
 
@@ -83,12 +84,14 @@ function keyRow(bucket, key) {
   const value = h("div", { class: "preview" });
   // In a busy bucket, all rows would flash all the time.
   const draw = changing(value, (/** @type {Listed} */ listed) => [preview(listed)], false);
+  const expiry = expiryNote();
   return {
-    node: h("tr", {}, h("th", { scope: "row" }, link), kind, h("td", {}, value)),
+    node: h("tr", {}, h("th", { scope: "row" }, link), kind, h("td", {}, value, expiry.node)),
     show(listed) {
       const { type, siblings = [] } = listed;
       setText(kind, type === "object" && siblings.length > 1 ? plural(siblings.length, "sibling") : (type ?? ""));
       draw(listed);
+      expiry.show(listed.expires_at);
     },
   };
 }

@@ -3,15 +3,19 @@
 import { get, pathOf } from "./api.js";
 import { fill, h, setText } from "./dom.js";
 import { loader } from "./live.js";
-import { plural, showBytes } from "./show.js";
+import { plural, showBytes, spell } from "./show.js";
 
 const UNITS_MS = { day: 86400000, hour: 3600000, minute: 60000, second: 1000 };
 
-/** @param {number | null} milliseconds */
-function expiry(milliseconds) {
-  if (!milliseconds) return "Keys do not expire";
+/**
+ * @param {number | null} milliseconds
+ * @param {string} [field] that holds the deadline of each key
+ */
+function expiry(milliseconds, field) {
+  const deadline = field && `at the time in ${spell(field)}`;
+  if (!milliseconds) return deadline ? `Keys expire ${deadline}` : "Keys do not expire";
   const [unit, size] = Object.entries(UNITS_MS).find(([, size]) => milliseconds % size === 0) ?? ["millisecond", 1];
-  return `Keys expire ${plural(milliseconds / size, unit)} after their last write`;
+  return `Keys expire ${deadline ? `${deadline}, or else ` : ""}${plural(milliseconds / size, unit)} after their last write`;
 }
 
 /**
@@ -23,7 +27,7 @@ export function propertiesPanel(bucket, signal) {
   const list = h("dl");
   const { problem, refresh } = loader(signal, async () => {
     const { props, expire_after_ms } = await get(`${pathOf(bucket)}/props`, [], signal);
-    setText(hint, ` · ${expiry(expire_after_ms)}`);
+    setText(hint, ` · ${expiry(expire_after_ms, props.expire_at_field)}`);
     const rows = Object.entries(props).flatMap(([name, value]) => [
       h("dt", {}, showBytes(name)),
       h("dd", {}, showBytes(typeof value === "string" ? value : JSON.stringify(value))),

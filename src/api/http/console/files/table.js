@@ -2,6 +2,7 @@
 
 import { splitField } from "./bytes.js";
 import { button, fill, h, keyedRows } from "./dom.js";
+import { showExpiry } from "./expiry.js";
 import { keyTable, preview, previewField } from "./previews.js";
 import { linkTo } from "./route.js";
 import { changing, showBytes } from "./show.js";
@@ -9,7 +10,7 @@ import { changing, showBytes } from "./show.js";
 /** @import { Bytes } from "./bytes.js" */
 /** @import { Listed } from "./previews.js" */
 /** @import { Route } from "./route.js" */
-/** @typedef {{fields: string[], hasOthers: boolean}} Columns */
+/** @typedef {{fields: string[], hasOthers: boolean, hasExpiry: boolean}} Columns */
 
 const COLUMNS_MAX = 20;
 const KEY_FIELD = "_yz_rk";
@@ -34,7 +35,8 @@ function columnsOf(objects, sortField) {
   const counts = new Map(SORTABLE.test(sortField) ? [[sortField, objects.length]] : []);
   for (const field of objects.flatMap((listed) => Object.keys(mapOf(listed) ?? {}))) counts.set(field, (counts.get(field) ?? 0) + 1);
   const common = [...counts].sort((a, b) => b[1] - a[1]).slice(0, COLUMNS_MAX);
-  return { fields: common.map(([field]) => field).sort(), hasOthers: counts.size > COLUMNS_MAX };
+  const hasExpiry = objects.some((listed) => listed.expires_at);
+  return { fields: common.map(([field]) => field).sort(), hasOthers: counts.size > COLUMNS_MAX, hasExpiry };
 }
 
 /**
@@ -67,6 +69,7 @@ function mapRow(bucket, key) {
       if (next === shown) return;
       shown = next;
       for (const cell of node.querySelectorAll("td")) cell.remove();
+      if (item[1].hasExpiry) node.append(h("td", { class: "kind" }, showExpiry(item[0].expires_at)));
       node.append(...cells(...item));
     },
   };
@@ -103,8 +106,10 @@ export function bucketTable(route) {
   const others = keyTable(route.names);
   const showRows = keyedRows(body, (/** @type {[Listed, Columns]} */ [{ key }]) => JSON.stringify(key), ([{ key }]) => mapRow(route.names, key));
   /** @param {Columns & {canSort: boolean}} columns */
-  const headers = ({ fields, hasOthers, canSort }) => [
-    ...[KEY_FIELD, ...fields].map((field) => header(route, field, canSort)),
+  const headers = ({ fields, hasOthers, hasExpiry, canSort }) => [
+    header(route, KEY_FIELD, canSort),
+    hasExpiry && h("th", { scope: "col" }, "Expires"),
+    ...fields.map((field) => header(route, field, canSort)),
     hasOthers && h("th", { scope: "col" }, "Other fields"),
   ];
   const showHead = changing(head, headers, false);

@@ -9,6 +9,7 @@ import { RETRY_MS, sleep, whileVisible } from "./live.js";
  * @property {any} [value]
  * @property {import("./sibling.js").Sibling[]} [siblings]
  * @property {string} [context]
+ * @property {string} [expires_at]
  * @property {boolean} [too_large]
  */
 
