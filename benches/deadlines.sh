@@ -35,7 +35,8 @@ create() { # COUNT LIFE_SECONDS VALUE_BYTES
 }
 
 instructions() {
-    OMBAK=$OMBAK CASES="map+register map+deadline fetch-map+register fetch-map+deadline" "$root/benches/instructions.sh" "$OMBAK" | awk '
+    export OMBAK
+    CASES="map+register map+deadline fetch-map+register fetch-map+deadline" "$root/benches/instructions.sh" "$OMBAK" | awk '
         { print; count[NR] = $(NF - 5) }
         NR % 2 == 0 { ratio = count[NR] / count[NR - 1]; printf "with / without: %.3f (limit: 1.1)\n", ratio; if (ratio > 1.1) missed = 1 }
         END { exit missed }' || missed=1

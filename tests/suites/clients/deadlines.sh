@@ -5,10 +5,10 @@
 #   OMBAK   the program (default: target/release/ombak)
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
-# shellcheck source=../../support/server.sh
+# shellcheck source=tests/support/server.sh
 . "$here/../../support/server.sh"
 need_program
-# shellcheck source=python_env.sh
+# shellcheck source=tests/suites/clients/python_env.sh
 . "$here/python_env.sh"
 
 work=$(mktemp -d) pids=
