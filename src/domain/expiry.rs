@@ -150,18 +150,31 @@ impl Expiry {
 
     /// The deadline of the map that these cells belong to.
     pub(crate) fn map_deadline(&self, cells: &[Cell]) -> Option<Duration> {
+        readable(self.register_value(cells)?)
+    }
+
+    /// The name and value of the map's deadline register, if it holds a deadline.
+    pub(crate) fn deadline_register(&self, cells: &[Cell]) -> Option<(FieldName, Bytes)> {
+        let value = self.register_value(cells).filter(|value| readable(value).is_some())?;
+        Some((self.register_field()?.clone(), value.clone()))
+    }
+
+    pub(crate) fn register_field(&self) -> Option<&FieldName> {
+        self.register()?.path.fields().first()
+    }
+
+    fn register_value<'a>(&self, cells: &'a [Cell]) -> Option<&'a Bytes> {
         let key = self.register()?;
         let assignments = cells.iter().filter_map(|cell| match &cell.payload {
             Payload::Register(register) if cell.key.is_same(key) => Some(register),
             _ => None,
         });
-        readable(assignments.max()?.value.as_ref()?)
+        assignments.max()?.value.as_ref()
     }
 
     /// Checks the deadlines that an operation assigns, and returns the last one.
     pub(crate) fn check_operation(&self, operation: &Operation) -> Result<Option<Duration>, InvalidDeadline> {
-        let field = self.register().and_then(|key| key.path.fields().first());
-        let (Some(field), Operation::Map(map)) = (field, operation) else { return Ok(None) };
+        let (Some(field), Operation::Map(map)) = (self.register_field(), operation) else { return Ok(None) };
         map.updates.iter().try_fold(None, |last, update| match &update.operation {
             FieldOperation::Register(value) if update.name == field.name => {
                 deadline::parse(value.as_deref().unwrap_or_default())
@@ -170,9 +183,10 @@ impl Expiry {
         })
     }
 
-    /// Checks the deadline in the metadata of a new plain value.
-    pub(crate) fn check_content(&self, content: &Content) -> Result<(), InvalidDeadline> {
-        self.metadata_values(content).try_for_each(|value| deadline::parse(value).map(drop))
+    /// Checks the deadline in the metadata of a new plain value, and returns it.
+    pub(crate) fn check_content(&self, content: &Content) -> Result<Option<Duration>, InvalidDeadline> {
+        self.metadata_values(content)
+            .try_fold(None, |latest: Option<Duration>, value| Ok(latest.max(deadline::parse(value)?)))
     }
 
     fn metadata_values<'a>(&'a self, content: &'a Content) -> impl Iterator<Item = &'a Bytes> {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::cell::FieldName;
 use super::content::Content;
 use super::datatype::limits::{LimitError, UpdateLimits};
 use super::datatype::{FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation};
@@ -59,6 +60,16 @@ pub(crate) fn pieces(operation: Operation, limits: UpdateLimits) -> Result<Vec<O
     }
     enlarge_first(&mut pieces);
     Ok(pieces)
+}
+
+/// Makes the first piece also assign a top-level register that a later piece assigns.
+pub(crate) fn copy_to_first(pieces: &mut [Operation], register: &FieldName) {
+    let [Operation::Map(first), later @ ..] = pieces else { return };
+    for piece in later {
+        if let Operation::Map(map) = piece {
+            first.updates.extend(map.updates.iter().filter(|update| update.field() == *register).cloned());
+        }
+    }
 }
 
 /// Joins a small first piece of a map with another one. Only the halves of a map can be that unequal.

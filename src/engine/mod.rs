@@ -143,6 +143,8 @@ struct Inner {
     key_limits: KeyLimits,
     /// The number of expired objects that were removed.
     objects_expired: AtomicU64,
+    /// The earliest deadline that the sweep of buckets with a feed may not have seen, in Unix seconds.
+    soonest_deadline_s: AtomicU64,
     removers: Arc<Removers>,
     watched: Watched,
 }

@@ -143,7 +143,7 @@ impl Engine {
         check_hooks(props)?;
         self.metadata_limits().check(MetadataSize::of(name, content, &indexes))?;
         if !content.user_metadata.is_empty() {
-            self.inner.expiry(props).check_content(content)?;
+            self.inner.note_deadline(props, self.inner.expiry(props).check_content(content)?);
         }
         content.indexes_unchecked = props.is_write_once();
         content.indexes = if content.indexes_unchecked {

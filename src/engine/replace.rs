@@ -80,8 +80,7 @@ impl Engine {
         }
         let expiry = self.inner.expiry(&props);
         let deadline = operation.as_ref().map_or(Ok(None), |operation| expiry.check_operation(operation))?;
-        // With its old age, a large map could expire by the TTL before the piece with its deadline is written.
-        let updated = updated.filter(|_| deadline.is_none());
+        self.inner.note_deadline(&props, deadline);
         let mut writes = Vec::new();
         if let Some(operation) = operation {
             let bucket = self.data_type_bucket(&name.bucket)?;
@@ -90,7 +89,11 @@ impl Engine {
                 return Err(EngineError::DataTypeMismatch { operation: given, bucket: data_type });
             }
             bucket.check_siblings()?;
-            let pieces = replacement::pieces(operation, options.update_limits)?;
+            let mut pieces = replacement::pieces(operation, options.update_limits)?;
+            if let Some(field) = expiry.register_field() {
+                // Otherwise, the map would lack its deadline between the pieces.
+                replacement::copy_to_first(&mut pieces, field);
+            }
             let mut dots = self.dots_until(updated, pieces.len())?.into_iter();
             writes.extend(pieces.into_iter().map(|piece| Write::Update(piece, registers.clone(), dots.next())));
         }

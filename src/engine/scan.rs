@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::buckets::FrozenProps;
 use super::{Engine, EngineError, ObjectView};
+use crate::domain::cell::FieldName;
 use crate::domain::context::CausalContext;
 use crate::domain::expiry::Expiry;
 use crate::domain::key::{BucketName, LEDGER_TYPE, ObjectName};
@@ -44,6 +45,8 @@ pub(crate) struct Scanned {
     pub(crate) view: ObjectView,
     /// Whether the age of its data type decides when that expires.
     pub(crate) expires: bool,
+    /// The register with the deadline of its map.
+    pub(crate) deadline: Option<(FieldName, Bytes)>,
     /// The cells of its data type.
     pub(crate) pages: Box<dyn CellPages>,
     /// The memory for its values.
@@ -95,8 +98,9 @@ impl Scan {
             let now = self.expiry_at.unwrap_or(now);
             let expiry = inner.expiry(&props);
             if !view.is_deleted() && expiry.end(&values).is_none_or(|end| now <= end) {
-                let expires = expiry.ttl.is_some() && expiry.map_deadline(values.all()).is_none();
-                return Ok(Some(Scanned { name, view, expires, pages, memory }));
+                let deadline = expiry.deadline_register(values.all());
+                let expires = expiry.ttl.is_some() && deadline.is_none();
+                return Ok(Some(Scanned { name, view, expires, deadline, pages, memory }));
             }
             self.expired += u64::from(!view.is_deleted());
         }

@@ -63,6 +63,7 @@ impl Engine {
             expire_after_default: expiry.after_default,
             key_limits,
             objects_expired: AtomicU64::new(0),
+            soonest_deadline_s: AtomicU64::new(u64::MAX),
             watched: Default::default(),
         });
         let reaper = match inner.options.delete_mode {

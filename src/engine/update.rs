@@ -193,7 +193,7 @@ impl<'a> ValidUpdate<'a> {
         let expiry = engine.inner.expiry(props);
         let assumes_alive = expiry.register().is_some();
         if assumes_alive {
-            expiry.check_operation(operation)?;
+            engine.inner.note_deadline(props, expiry.check_operation(operation)?);
         }
         Ok(Self {
             engine,
@@ -292,7 +292,10 @@ impl<'a> ValidUpdate<'a> {
         // Removing elements from a missing object must not create the object.
         let needs_object = self.guarantees.ignores_absent && operation.only_removes();
         let dotted = match self.guarantees.checks_dotted_names {
-            true => dotted::fields(&operation, &self.guarantees.conditions),
+            // A replacement may create any field.
+            true => {
+                dotted::fields((!self.guarantees.replaces_value).then_some(&operation), &self.guarantees.conditions)
+            }
             false => Vec::new(),
         };
         let selections = self.plan(&operation, context.is_some(), needs_object, &dotted);

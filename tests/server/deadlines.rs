@@ -204,4 +204,7 @@ fn an_import_goes_by_deadlines_before_ages() {
     assert!(import(&[("existing", PAST), ("future", FUTURE), ("old", "")]).status.success());
     assert!(text(&import(&[("invalid", "30m")]).stderr).contains("looks like a duration"));
     assert_eq!(exported_keys(&server, &[]), ["existing", "future"]);
+    // The deadline comes first, so that it is in the first line of a large map.
+    let export = server.printed(&["export"]);
+    assert!(export.contains(&format!(r#""value":{{"until_register":"{FUTURE}","n_counter":1}}"#)), "{export}");
 }

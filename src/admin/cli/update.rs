@@ -94,7 +94,7 @@ pub(crate) async fn run(args: &UpdateArgs, effective: &Effective) -> Result<Outc
             Some(_) => warn(format!("{reason}. Sending it anyway because --host was given")),
         }
     }
-    check_dotted_names(&mut client, &name, &dotted::fields(&operation, &conditions)).await?;
+    check_dotted_names(&mut client, &name, &dotted::fields(Some(&operation), &conditions)).await?;
     let request = DtUpdateReq {
         bucket: Some(name.bucket),
         key: Some(name.key),

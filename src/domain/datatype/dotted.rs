@@ -27,9 +27,9 @@ pub(crate) struct DottedField {
 pub(crate) struct DottedName(String);
 
 /// All dotted fields that an update or its conditions name.
-pub(crate) fn fields(operation: &Operation, conditions: &Conditions) -> Vec<DottedField> {
+pub(crate) fn fields(operation: Option<&Operation>, conditions: &Conditions) -> Vec<DottedField> {
     let mut found = Vec::new();
-    if let Operation::Map(map) = operation {
+    if let Some(Operation::Map(map)) = operation {
         collect(&Path::root(), map, &mut found);
     }
     for fields in conditions.all().iter().map(|condition| condition.path.fields()) {

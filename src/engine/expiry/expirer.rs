@@ -2,6 +2,7 @@
 //! tells change feeds. While no bucket has an expiry, the task does not run.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -33,7 +34,7 @@ const FEED_PAUSES: [Duration; 2] = [Duration::from_secs(1), PAUSE_MIN];
 const FEED_PAUSE_TIMES: u32 = 4;
 /// Deadlines give no age to derive a pause from. The pause is this many times the work that was spent on live objects,
 /// so searching them takes at most 1% of a core.
-const DEADLINE_PAUSE_TIMES: f64 = 100.0;
+const DEADLINE_PAUSE_TIMES: u32 = 100;
 /// With a feed, that pause is limited to this for each live object, so that one slow read does not delay the feed.
 const FEED_PAUSE_PER_OBJECT_MAX: Duration = Duration::from_millis(20);
 
@@ -67,7 +68,7 @@ impl Schedule {
         let expiry = inner.expiry(props);
         expiry.is_on().then(|| Self {
             age_max: expiry.ttl.filter(|_| !expiry.has_deadlines()),
-            has_feed: props.changes_retention().is_some() || inner.buckets.is_attached(props),
+            has_feed: inner.reports_removals(props),
         })
     }
 
@@ -92,9 +93,12 @@ impl Schedule {
             (None, true) => last.idle_pause().min(FEED_PAUSE_PER_OBJECT_MAX * last.kept).min(last.next_removal_in),
             (None, false) => last.idle_pause(),
         };
-        let took = if self.age_max.is_some() { last.took } else { last.took.mul_f64(last.share_kept()) };
-        let least = if self.has_feed { FEED_PAUSES[0].max(took * FEED_PAUSE_TIMES) } else { PAUSE_MIN };
-        wanted.max(least).min(PAUSE_MAX)
+        wanted.max(self.least_pause(last)).min(PAUSE_MAX)
+    }
+
+    fn least_pause(self, last: &Tally) -> Duration {
+        let took = if self.age_max.is_some() { last.took } else { last.spent_on_kept(last.took) };
+        if self.has_feed { FEED_PAUSES[0].max(took * FEED_PAUSE_TIMES) } else { PAUSE_MIN }
     }
 
     /// How long an object stays after it has expired. With a feed, the margin is only as long as this store needs it.
@@ -107,7 +111,9 @@ impl Schedule {
 #[derive(Default)]
 struct Tally {
     took: Duration,
-    /// The part of that time in which the search gave way to other work.
+    /// The part of that time that went into removals, including the rests after them.
+    removing: Duration,
+    /// The other rests, in which the search gave way to other work.
     rested: Duration,
     kept: u32,
     removed: u32,
@@ -124,12 +130,14 @@ impl Tally {
     }
 
     /// Removals do not lengthen the pause. Otherwise, a growing backlog would be searched less and less often.
-    fn share_kept(&self) -> f64 {
-        f64::from(self.kept) / (f64::from(self.kept) + f64::from(self.removed)).max(1.0)
+    fn spent_on_kept(&self, total: Duration) -> Duration {
+        // Listing a key costs the same whether it is kept or not.
+        let share = f64::from(self.kept) / (f64::from(self.kept) + f64::from(self.removed)).max(1.0);
+        total.saturating_sub(self.removing).mul_f64(share)
     }
 
     fn idle_pause(&self) -> Duration {
-        self.took.saturating_sub(self.rested).mul_f64(self.share_kept() * DEADLINE_PAUSE_TIMES)
+        self.spent_on_kept(self.took.saturating_sub(self.rested)) * DEADLINE_PAUSE_TIMES
     }
 }
 
@@ -142,6 +150,8 @@ pub(in crate::engine) fn start(inner: &Arc<Inner>) -> AbortOnDropHandle<()> {
 
 async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>, lane: Lane) {
     let mut due_at = BTreeMap::<Schedule, Instant>::new();
+    // From this time on, a new deadline can end the pause.
+    let mut earliest = Instant::now();
     while let Some(inner) = inner.upgrade() {
         let all_props = inner.buckets.all_props();
         let rest = Duration::from_millis(all_props.len() as u64 / BUCKETS_PER_REST_MS).min(FEED_PAUSES[0]);
@@ -152,8 +162,9 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>, lane: Lane) {
         let now = Instant::now();
         let first = |schedule: Schedule| now + schedule.pause(&Tally::default()).min(PAUSE_MIN);
         due_at = schedules.into_iter().map(|it| (it, due_at.get(&it).copied().unwrap_or(first(it)))).collect_tree();
+        let is_woken = lane == Lane::DeadlinesWithFeed && earliest <= now && take_passed_deadline(&inner);
         let due: BTreeSet<_> =
-            due_at.iter().filter(|(_, at)| **at <= now).map(|(schedule, _)| *schedule).collect_tree();
+            due_at.iter().filter(|(_, at)| is_woken || **at <= now).map(|(schedule, _)| *schedule).collect_tree();
         let mut tally = Tally { next_removal_in: Duration::MAX, ..Tally::default() };
         if !due.is_empty()
             && let Some(pacer) = inner.removers.begin().await
@@ -167,16 +178,29 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>, lane: Lane) {
             }
         }
         drop(inner);
+        earliest = due.first().map_or(earliest, |schedule| Instant::now() + schedule.least_pause(&tally));
         due_at.extend(due.into_iter().map(|schedule| (schedule, Instant::now() + schedule.pause(&tally))));
         if !rest.is_zero() {
             tokio::time::sleep(rest).await;
         }
         // If the engine is gone, this ends at once.
         match due_at.values().min() {
+            Some(&next) if lane == Lane::DeadlinesWithFeed => {
+                drop(timeout_at(next.min(Instant::now() + FEED_PAUSES[0]), changes.changed()).await)
+            }
             Some(&next) => drop(timeout_at(next, changes.changed()).await),
             None => drop(changes.changed().await),
         }
     }
+}
+
+/// Whether a deadline that was written through this server has passed. The next search sees all later ones.
+fn take_passed_deadline(inner: &Inner) -> bool {
+    let has_passed = inner.soonest_deadline_s.load(Ordering::Relaxed) < inner.clock.wall().as_secs();
+    if has_passed {
+        inner.soonest_deadline_s.store(u64::MAX, Ordering::Relaxed);
+    }
+    has_passed
 }
 
 /// Whether the store takes no more writes.
@@ -285,7 +309,7 @@ impl Search<'_> {
         let inner = self.inner;
         self.rest(0, 0).await;
         for together in names.chunks(AGES_TOGETHER) {
-            let mut removed = 0;
+            let (mut removed, began, rested) = (0, Instant::now(), self.tally.rested);
             for outcome in join_all(together.iter().map(|name| sweep(inner, name))).await {
                 let due_in = *outcome.as_ref().unwrap_or(&Duration::MAX);
                 removed += usize::from(due_in.is_zero());
@@ -293,6 +317,10 @@ impl Search<'_> {
                 self.note(outcome.map(drop));
             }
             self.rest(removed, together.len() - removed).await;
+            if removed > 0 {
+                self.tally.removing += began.elapsed();
+                self.tally.rested = rested;
+            }
         }
     }
 
@@ -340,7 +368,8 @@ fn with_deadlines_the_pause_depends_on_the_live_objects_and_the_next_removal() {
     let pauses = |kept: u32, removed: u32, next_removal_s| {
         let work = Duration::from_micros(2) * (kept + removed);
         let next_removal_in = Duration::from_secs(next_removal_s);
-        let tally = Tally { took: work * 4, rested: work * 3, kept, removed, next_removal_in };
+        let removing = Duration::from_micros(100) * removed;
+        let tally = Tally { took: work * 4 + removing, removing, rested: work * 3, kept, removed, next_removal_in };
         [false, true].map(|has_feed| Schedule { age_max: None, has_feed }.pause(&tally).as_secs())
     };
     assert_eq!(pauses(10, 0, 3600), [60, 1]);

@@ -76,6 +76,17 @@ impl Inner {
         self.has_passed(expiry.end(cells))
     }
 
+    /// Tells the sweep about a new deadline, if a feed or an index waits for the removal.
+    pub(super) fn note_deadline(&self, props: &BucketProps, deadline: Option<Duration>) {
+        if let Some(deadline) = deadline.filter(|_| self.reports_removals(props)) {
+            self.soonest_deadline_s.fetch_min(deadline.as_secs(), Ordering::Relaxed);
+        }
+    }
+
+    fn reports_removals(&self, props: &BucketProps) -> bool {
+        props.changes_retention().is_some() || self.buckets.is_attached(props)
+    }
+
     /// The result of a read, or nothing if `end` has passed.
     pub(super) fn unexpired(&self, end: Option<Duration>, seen: Seen) -> Seen {
         if self.has_passed(end) { Seen::default() } else { seen }
@@ -130,6 +141,9 @@ impl Inner {
     ) -> Result<(), EngineError> {
         // An update does not renew a deadline, so it would vanish with an expired map that stays.
         let must_remove = demand.is_conditional || expiry.register().is_some();
+        // The removal excludes conditional updates by servers whose clocks are behind. Such an update would survive
+        // without the register, and never expire.
+        let is_conditional = demand.is_conditional && expiry.register().is_some();
         // What is removed depends on what was read, so both must meet.
         let demand = Demand { level: demand.level.at_least_majority(), is_conditional: false, ..demand };
         // Where an age costs less than the object, it comes first.
@@ -139,7 +153,10 @@ impl Inner {
                 return Ok(());
             }
         }
-        let known_until = self.store.abilities().datacenters.map(|datacenters| datacenters.complete_until(name));
+        // A datacenter that has missed a shortened deadline can extend it at any later time, so it must be consulted.
+        let complete_until = self.store.abilities().datacenters.map(|datacenters| datacenters.complete_until(name));
+        let known_until = complete_until.map(|time| if expiry.register().is_some() { Time(0) } else { time });
+        let demand = Demand { is_conditional, ..demand };
         if self.remove_if_certain(name, (expiry, margin), known_until, demand).await? {
             return Ok(());
         }

@@ -68,7 +68,7 @@ impl Engine {
     pub(crate) async fn import_object(
         &self,
         name: &ObjectName,
-        arrival: Arrival,
+        mut arrival: Arrival,
         overwrites: bool,
         receipt: &mut Receipt,
     ) -> Result<Verdict, EngineError> {
@@ -81,16 +81,17 @@ impl Engine {
         let large = inner.large.permit(size_bytes > LARGE_BYTES_MIN, size_bytes, demand.timeout).await?;
         let _permit = inner.permit(name, &props, size_bytes, demand).await?;
         let expiry = inner.expiry(&props);
-        let has_deadline =
-            expiry.map_deadline(cells).is_some() || siblings.iter().any(|it| expiry.version(it).deadline.is_some());
+        if expiry.map_deadline(cells).is_some() {
+            // With its old age, a large map could expire by the TTL before the piece with its deadline is written.
+            arrival.object.modified = Duration::ZERO;
+        }
         let mut record = inner.record(name, receipt).await?;
         if let Some(record) = &mut record
             && !record.is_written_here
             && matches!(record.last, Last::Copied(digest) if digest != arrival.digest)
-            && !has_deadline
-            && inner.has_passed(expiry.by_ttl(Duration::from_micros(record.written.0)).end)
+            && (expiry.has_deadlines() || inner.has_passed(expiry.by_ttl(Duration::from_micros(record.written.0)).end))
         {
-            // The last copy has expired. So its absence does not show that a client has removed it.
+            // The last copy may have expired. So its absence does not show that a client has removed it.
             record.last = Last::Removed;
         }
 
@@ -160,9 +161,25 @@ mod tests {
     use crate::domain::dot::ActorId;
     use crate::domain::imported::Conflict;
     use crate::domain::object::PutCondition;
+    use crate::domain::props::{Property, PropsChange};
     use crate::domain::replacement::Replacement;
     use crate::engine::{DeleteMode, DeleteRequest, PutRequest};
     use crate::store::memory::MemoryStore;
+
+    #[tokio::test]
+    async fn an_expired_copy_is_replaced_if_riak_has_extended_its_deadline() {
+        let engine = Engine::start(Arc::new(MemoryStore::new(ActorId(1))), EngineOptions::default()).await.unwrap();
+        let name = ObjectName { bucket: BucketName::new(None, "b".into()), key: "k".into() };
+        let properties = vec![Property::Other("expire_at_field".into(), r#""until""#.into())];
+        engine.buckets().set_props(name.bucket.clone(), PropsChange { properties }).await.unwrap();
+        for (digest, deadline) in [(1, "1500000000"), (2, "9500000000")] {
+            let content = Content { user_metadata: vec![("until".into(), deadline.into())], ..Content::default() };
+            let object = RiakObject { siblings: vec![content], ..RiakObject::default() };
+            let arrival = Arrival { object, vclock: Default::default(), digest };
+            let verdict = engine.import_object(&name, arrival, false, &mut Receipt::default()).await;
+            assert_eq!(verdict.unwrap(), Verdict::Copy);
+        }
+    }
 
     #[tokio::test]
     async fn a_copy_that_lost_its_record_in_a_crash_stays_removed() {

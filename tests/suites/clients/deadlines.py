@@ -6,6 +6,7 @@ import time
 from riak.client import RiakClient
 from riak.datatypes import Map
 
+TOO_LATE = 75
 action, deadline = sys.argv[1], int(sys.argv[2])
 clients = [
     RiakClient(protocol="pbc", host="127.0.0.1", pb_port=int(port))
@@ -38,6 +39,8 @@ def check():
                 assert login.registers["expires"].value == str(deadline), login.value
                 assert login.counters["visits"].value == visits, login.value
         time.sleep(max(0, min(0.2, deadline - time.time())))
+    if visits < 2:
+        sys.exit(TOO_LATE)
     for bucket in buckets:
         # An update just after the deadline may have created a new map.
         value = Map(bucket, "short").reload().value

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# deadlines.sh : the unmodified Python client creates a map with a deadline, and keeps updating another field. The map must expire on time
+# deadlines.sh [SECONDS] : the unmodified Python client creates a map with a deadline, and updates another field. The map must expire on time
 # on its first server, on a server that was restored from a dump, and on a promoted standby. Under tests/cassandra/with.sh, these three
 # servers use Cassandra.
 #   OMBAK   the program (default: target/release/ombak)
@@ -26,6 +26,7 @@ first=$PORT
 
 seconds=12
 [ "${OMBAK_STORE:-}" != cassandra ] || seconds=60
+seconds=${1:-$seconds}
 deadline=$(($(date +%s) + seconds))
 "$CLIENT_PYTHON" "$here/deadlines.py" create "$deadline" "$first" "$primary"
 ombak first backup --to "$work/dump"
@@ -33,4 +34,7 @@ mkdir "$work/restored"
 OMBAK_CASSANDRA_KEYSPACE=$(keyspace_of "$work/restored") ombak restored restore --from "$work/dump"
 start restored
 ombak standby promote --lossless
-"$CLIENT_PYTHON" "$here/deadlines.py" check "$deadline" "$first" "$PORT" "$standby"
+"$CLIENT_PYTHON" "$here/deadlines.py" check "$deadline" "$first" "$PORT" "$standby" || {
+    # The deadline passed before the servers were ready.
+    [ $? = 75 ] && [ $# = 0 ] && "$0" $((seconds * 5))
+}

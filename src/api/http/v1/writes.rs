@@ -106,12 +106,8 @@ impl Write {
                 if !conditions.is_empty() {
                     require(access, READ, name)?;
                 }
-                let guarantees = &Guarantees {
-                    conditions,
-                    replaces_value,
-                    checks_dotted_names: !replaces_value,
-                    ..guarantees.clone()
-                };
+                let guarantees =
+                    &Guarantees { conditions, replaces_value, checks_dotted_names: true, ..guarantees.clone() };
                 match engine.update_with(name, &bucket, update, guarantees, None, receipt).await? {
                     UpdateOutcome::AppliedAndOpened(object) => return Ok(Some(object)),
                     outcome => outcome.into_result().map(drop),

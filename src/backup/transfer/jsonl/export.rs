@@ -67,7 +67,7 @@ struct Output<'a, S> {
 
 impl<S: LineSink> Output<'_, S> {
     async fn add_object(&mut self, object: Scanned, batch: &mut Vec<u8>) -> Result<(), ExportError> {
-        let Scanned { name, view, expires, mut pages, mut memory } = object;
+        let Scanned { name, view, expires, deadline, mut pages, mut memory } = object;
         let siblings: Vec<_> = view.siblings.iter().map(|(_, content)| content).collect();
         let plain_bytes = siblings.iter().map(|content| content.value.len()).sum();
         let Some(typed) = view.typed else {
@@ -78,6 +78,10 @@ impl<S: LineSink> Output<'_, S> {
         let (data_type, updated) = (typed.data_type, expires.then_some(typed.dot.time));
         let mut lines = ValueLines::new((&name, &siblings), (data_type, updated), self.import_bytes_max, batch);
         drop(view);
+        if let Some((field, value)) = deadline {
+            // An import decides by the first line whether the map has expired.
+            lines.lead_with(field, &value).map_err(|Full| EngineError::ValueTooLarge)?;
+        }
         let (mut folder, mut registers) = (Folder::new(data_type, &mut lines), Vec::new());
         let inexact = |_| ExportError::Inexact(object_text(&name));
         loop {

@@ -2,6 +2,7 @@
 
 use std::mem;
 
+use bytes::Bytes;
 use serde_json::json;
 
 use super::weight::Weight;
@@ -52,6 +53,9 @@ pub(crate) struct ValueLines<'a> {
     /// The fields around the current position. A register is begun only with its value, whose size counts.
     open: Vec<FieldName>,
     register: Option<FieldName>,
+    /// The top-level register that was written first, and whether its parts are being skipped now.
+    leading: Option<FieldName>,
+    skips_field: bool,
     elements: usize,
     elements_max: usize,
     weight: Weight,
@@ -74,6 +78,8 @@ impl<'a> ValueLines<'a> {
             value: empty(data_type),
             open: Vec::new(),
             register: None,
+            leading: None,
+            skips_field: false,
             elements: 0,
             elements_max: LINE_ELEMENTS_MAX,
             weight: Weight::default(),
@@ -82,6 +88,15 @@ impl<'a> ValueLines<'a> {
         };
         lines.begin_line(siblings, "");
         lines
+    }
+
+    /// Writes a top-level register before all other fields, instead of in its usual place.
+    pub(crate) fn lead_with(&mut self, field: FieldName, value: &Bytes) -> Result<(), Full> {
+        for part in [Part::FieldStart(&field), Part::Register(Some(value)), Part::FieldEnd] {
+            self.take(part)?;
+        }
+        self.leading = Some(field);
+        Ok(())
     }
 
     /// Ends the last line. A HyperLogLog comes with its registers, since they do not follow from its estimate.
@@ -136,6 +151,11 @@ fn empty(data_type: DataType) -> JsonValue {
 
 impl ValueSink for ValueLines<'_> {
     fn take(&mut self, part: Part<'_>) -> Result<(), Full> {
+        let is_leading = matches!(part, Part::FieldStart(field) if self.leading.as_ref() == Some(field));
+        if self.skips_field || (is_leading && self.open.is_empty()) {
+            self.skips_field = !matches!(part, Part::FieldEnd);
+            return Ok(());
+        }
         if let Some(register) = self.register.take() {
             self.begin_field(register, if let Part::Register(Some(value)) = part { value.len() } else { 0 })?;
         }

@@ -64,7 +64,10 @@ impl Warning {
     pub(crate) fn string_sort(field: &str, sample: &[String]) -> Option<Self> {
         let mut numbers = sample.iter().filter(|value| is_number(value));
         let are_most = numbers.clone().count() * 2 > sample.len();
-        (are_most && !numbers.any(|number| is_zero_padded(number))).then(|| Self::numbers_as_text("string_sort", field))
+        // Times in Unix seconds have ten digits, so they sort correctly.
+        let are_times = numbers.clone().all(|number| number.len() == 10 && number.starts_with('1'));
+        (are_most && !are_times && !numbers.any(|number| is_zero_padded(number)))
+            .then(|| Self::numbers_as_text("string_sort", field))
     }
 
     fn numbers_as_text(code: &'static str, field: &str) -> Self {

@@ -67,6 +67,27 @@ async fn a_deadline_that_one_side_extends_during_a_partition_holds_on_both() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn conditional_updates_by_servers_with_different_clocks_leave_no_map_behind() {
+    let (network, behind, _west) = two().await;
+    use_deadlines(&behind).await.unwrap();
+    network.state().clocks_ahead[EAST] = Duration::from_millis(900);
+    let ahead = Server::start(&network, EAST, true).await.unwrap();
+    for key in (0..40).map(|key| key.to_string()) {
+        let deadline = (EPOCH + network.now()).as_secs() + 3;
+        assert_eq!(post(&behind, &key, json!({"update": {"until_register": deadline}})).await, 204);
+        let touch = async |server: &Server| {
+            let body = json!({"require": [{"exists": true}], "update": {"n_counter": 1}});
+            while post(server, &key, body.clone()).await != 412 {
+                assert!((EPOCH + network.now()).as_secs() < deadline + 30, "{key} does not expire");
+                sleep(network.millis(0..200)).await;
+            }
+        };
+        tokio::join!(touch(&behind), touch(&ahead));
+        assert_eq!(ahead.get(&Maps.key(&key)).await.status, 404);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn deadlines_are_refused_while_an_earlier_release_has_a_lease_in_any_datacenter() {
     let (network, east, _west) = two().await;
     for side in [EAST, WEST] {

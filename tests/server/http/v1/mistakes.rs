@@ -52,6 +52,8 @@ fn a_dotted_name_for_a_nested_field_is_refused_unless_such_a_field_exists() {
         let error = text(&server.ombak(&["update", "maps/b", "k", &body.to_string()]).stderr);
         assert!(error.contains("nest the operation"), "{body}: {error}");
     }
+    let replacement = json!({ "value": {}, "require": [{ "field": ["stock_map.left_counter"], "at_most": 0 }] });
+    assert_eq!(client.refused("PUT", path, replacement), "422 invalid");
     assert_eq!(client.get(path), before);
 
     server.connect().ask(&update("maps", "k", map(&[], &[in_counter("stock_map.left", 9)])));

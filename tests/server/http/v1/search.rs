@@ -192,12 +192,14 @@ fn indexing_problems_are_counted_and_listed_until_they_are_fixed() {
 fn sorting_numbers_in_a_register_gets_a_warning() {
     let server = start();
     for (name, score) in [("Ann", 9), ("Bo", 25), ("Cy", 100)] {
-        let fields = json!({ "score_register": score, "padded_register": format!("{score:03}") });
+        let (padded, time) = (format!("{score:03}"), 1_900_000_000 + score);
+        let fields = json!({ "score_register": score, "padded_register": padded, "time_register": time });
         Client::of(&server).write("POST", &key("maps", name), json!({ "update": fields }));
     }
     for (field, code) in [
         ("score_register", Some("string_sort")),
         ("padded_register", None),
+        ("time_register", None),
         ("name_register", None),
         ("score_counter", None),
     ] {
