@@ -454,7 +454,7 @@ impl World {
     }
 
     fn time_in(&self, time: Duration) -> Bytes {
-        ((self.expiry.wall_clock)() + time).as_secs().to_string().into()
+        humantime::format_rfc3339(UNIX_EPOCH + (self.expiry.wall_clock)() + time).to_string().into()
     }
 
     async fn update_field(&self, at: usize, name: &ObjectName, field: &str, operation: FieldOperation) {

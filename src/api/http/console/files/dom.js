@@ -125,6 +125,7 @@ export function form(content, buttons, submit) {
       await submit();
     } catch (error) {
       problem.textContent = messageOf(error);
+      element.lastElementChild?.scrollIntoView({ block: "nearest" });
     }
     element.removeAttribute("aria-busy");
   });
