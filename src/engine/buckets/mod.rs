@@ -615,7 +615,7 @@ mod tests {
         .await;
         let props = load(store.clone()).await.unwrap().type_props(b"t").unwrap();
         assert_eq!((props.n_val, props.w, &props.others["x"][..]), (2, Quorum::QUORUM.0, "[1]"));
-        write(r#"{"version": 3, "active": "no"}"#).await;
+        write(r#"{"version": 4, "active": "no"}"#).await;
         let refused = load(store.clone()).await.err().unwrap();
         assert_eq!(refused.to_string(), "the bucket properties in this data directory were written by a later release");
     }

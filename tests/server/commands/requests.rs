@@ -39,6 +39,11 @@ fn printed(outcome: Result<String, String>) -> serde_json::Value {
     serde_json::from_str(&outcome.unwrap()).unwrap()
 }
 
+/// A command first asks whether a bucket without a type has the name of a type.
+fn no_such_type() -> Reply {
+    error_reply("Invalid bucket type")
+}
+
 fn error_reply(text: &'static str) -> Reply {
     Reply::Error(RpbErrorResp { errmsg: text.into(), errcode: 0 })
 }
@@ -130,7 +135,7 @@ fn get_prints_siblings() {
     assert_eq!((request.r#type(), request.bucket(), request.key()), (&b"plain"[..], &b"users"[..], &b"alice"[..]));
     assert_eq!(request.r(), 4_294_967_292);
 
-    let (outcome, _) = against(vec![Reply::Get(RpbGetResp::default())], &["get", "users", "bob"]);
+    let (outcome, _) = against(vec![no_such_type(), Reply::Get(RpbGetResp::default())], &["get", "users", "bob"]);
     assert_eq!(outcome, Err("not found".to_owned()));
 }
 
@@ -155,9 +160,9 @@ fn put_sends_all_that_was_given() {
         "2",
         "--if-none-match",
     ];
-    let (outcome, requests) = against(vec![Reply::Put(RpbPutResp::default())], &line);
+    let (outcome, requests) = against(vec![no_such_type(), Reply::Put(RpbPutResp::default())], &line);
     assert_eq!(outcome, Ok(String::new()));
-    let [Request::Put(request)] = requests.as_slice() else { panic!("{requests:?}") };
+    let [Request::GetBucketType(_), Request::Put(request)] = requests.as_slice() else { panic!("{requests:?}") };
     let content = request.content.as_ref().unwrap();
     assert_eq!((request.vclock(), request.w(), request.if_none_match()), (&b"c"[..], 2, true));
     assert_eq!((&content.value[..], content.content_type()), (&b"v"[..], &b"a/b"[..]));
@@ -167,15 +172,15 @@ fn put_sends_all_that_was_given() {
 
     let content = RpbContent { value: "v".into(), ..RpbContent::default() };
     let reply = RpbPutResp { content: vec![content], ..RpbPutResp::default() };
-    let (outcome, _) = against(vec![Reply::Put(reply)], &["put", "b", "k", "v", "--return-body"]);
+    let (outcome, _) = against(vec![no_such_type(), Reply::Put(reply)], &["put", "b", "k", "v", "--return-body"]);
     assert_eq!(printed(outcome), json!({"siblings": [{"value": "v"}], "vclock": null}));
 }
 
 #[test]
 fn del_sends_the_context() {
-    let (outcome, requests) = against(vec![Reply::Delete], &["del", "b", "k", "--vclock", "Yw=="]);
+    let (outcome, requests) = against(vec![no_such_type(), Reply::Delete], &["del", "b", "k", "--vclock", "Yw=="]);
     assert_eq!(outcome, Ok(String::new()));
-    let [Request::Delete(request)] = requests.as_slice() else { panic!("{requests:?}") };
+    let [Request::GetBucketType(_), Request::Delete(request)] = requests.as_slice() else { panic!("{requests:?}") };
     assert_eq!(request.vclock(), b"c");
 }
 
