@@ -72,17 +72,17 @@ async fn conditional_updates_by_servers_with_different_clocks_leave_no_map_behin
     use_deadlines(&behind).await.unwrap();
     network.state().clocks_ahead[EAST] = Duration::from_millis(900);
     let ahead = Server::start(&network, EAST, true).await.unwrap();
-    for key in (0..40).map(|key| key.to_string()) {
-        let deadline = (EPOCH + network.now()).as_secs() + 3;
-        assert_eq!(post(&behind, &key, json!({"update": {"until_register": deadline}})).await, 204);
-        let touch = async |server: &Server| {
-            let body = json!({"require": [{"exists": true}], "update": {"n_counter": 1}});
-            while post(server, &key, body.clone()).await != 412 {
-                assert!((EPOCH + network.now()).as_secs() < deadline + 30, "{key} does not expire");
-                sleep(network.millis(0..200)).await;
-            }
+    ahead.link.controls().write_delay = Duration::from_millis(500);
+    for lag_ms in (0..700).step_by(50) {
+        let (key, deadline) = (lag_ms.to_string(), Duration::from_secs((EPOCH + network.now()).as_secs() + 3));
+        assert_eq!(post(&behind, &key, json!({"update": {"until_register": deadline.as_secs()}})).await, 204);
+        // Only one server sees that the map has expired.
+        sleep(deadline - EPOCH - network.now() - Duration::from_millis(890)).await;
+        let touch = async |server: &Server, after_ms| {
+            sleep(Duration::from_millis(after_ms)).await;
+            post(server, &key, json!({"require": [{"exists": true}], "update": {"n_counter": 1}})).await
         };
-        tokio::join!(touch(&behind), touch(&ahead));
+        assert_eq!(tokio::join!(touch(&ahead, 0), touch(&behind, lag_ms)).0, 412, "{key}");
         assert_eq!(ahead.get(&Maps.key(&key)).await.status, 404);
     }
 }

@@ -30,6 +30,8 @@ pub enum Timeouts {
 #[derive(Default)]
 pub struct Controls {
     pub timeouts: Timeouts,
+    /// How long a write takes to reach its node.
+    pub write_delay: Duration,
     /// The server crashes when it has sent this many more writes.
     pub writes_until_crash: Option<usize>,
     /// The numbers of reads and of writes, including those of internal rows.
@@ -109,6 +111,10 @@ impl Database for Link {
     fn write<'a>(&'a self, mutation: &'a Mutation, consistency: Consistency, timeout: Duration) -> Answer<'a, ()> {
         Box::pin(async move {
             let times_out = self.begin_write(&mutation.partition);
+            let delay = self.controls().write_delay;
+            if !delay.is_zero() {
+                sleep(delay).await;
+            }
             self.reach_node().await;
             if !times_out || self.network.chance(0.5) {
                 self.network.write(self.side, Update::Rows(mutation.clone()));
