@@ -72,7 +72,7 @@ async fn conditional_updates_by_servers_with_different_clocks_leave_no_map_behin
     use_deadlines(&behind).await.unwrap();
     network.state().clocks_ahead[EAST] = Duration::from_millis(900);
     let ahead = Server::start(&network, EAST, true).await.unwrap();
-    ahead.link.controls().write_delay = Duration::from_millis(500);
+    ahead.link.controls().write_delay = Duration::from_millis(200);
     for lag_ms in (0..700).step_by(50) {
         let (key, deadline) = (lag_ms.to_string(), Duration::from_secs((EPOCH + network.now()).as_secs() + 3));
         assert_eq!(post(&behind, &key, json!({"update": {"until_register": deadline.as_secs()}})).await, 204);
