@@ -6,8 +6,10 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use thiserror::Error;
 
+use super::cell::CellKey;
 use super::dot::{ActorId, Dot, Time};
 use super::key::ObjectName;
+use super::listed_cells::ListedCells;
 
 /// The writes to an object that a client has seen. For each actor, the context has a time, and the client has seen all
 /// writes of this actor up to it.
@@ -21,8 +23,15 @@ pub struct CausalContext(Entries);
 enum Entries {
     /// At most one entry. Nearly all contexts are short, since a server writes as one actor.
     Short(Option<(ActorId, Time)>),
-    /// More entries, sorted by actor. There is one for each actor.
-    Long(Arc<Vec<(ActorId, Time)>>),
+    /// More entries, or listed cells.
+    Long(Arc<Long>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Long {
+    /// One entry for each actor, sorted by actor.
+    entries: Vec<(ActorId, Time)>,
+    listed: Option<Box<ListedCells>>,
 }
 
 impl Default for Entries {
@@ -39,21 +48,39 @@ impl CausalContext {
 
     /// Whether the context covers nothing.
     pub fn is_empty(&self) -> bool {
-        self.entries().is_empty()
+        matches!(self.0, Entries::Short(None))
+    }
+
+    /// The cells that the client was shown in addition to the covered writes.
+    pub(crate) fn listed(&self) -> Option<&ListedCells> {
+        if let Entries::Long(long) = &self.0 { long.listed.as_deref() } else { None }
+    }
+
+    /// Adds listed cells, unless the context covers all of them. [`join`](Self::join) does not copy them.
+    pub(crate) fn with_listed(self, listed: ListedCells) -> Self {
+        if listed.latest().iter().all(|dot| self.covers(*dot)) {
+            return self;
+        }
+        Self(Entries::Long(Arc::new(Long { entries: self.entries().to_vec(), listed: Some(Box::new(listed)) })))
+    }
+
+    /// Whether a cell is covered or listed. If the list is incomplete, the store refuses to remove a doubtful cell.
+    pub(crate) fn may_have_shown(&self, key: &CellKey, dot: Dot) -> bool {
+        self.covers(dot) || self.listed().is_some_and(|listed| listed.may_contain(key, dot))
     }
 
     /// The entries, sorted by actor.
     pub fn entries(&self) -> &[(ActorId, Time)] {
         match &self.0 {
             Entries::Short(entry) => entry.as_slice(),
-            Entries::Long(entries) => entries,
+            Entries::Long(long) => &long.entries,
         }
     }
 
     fn entry_mut(&mut self, at: usize) -> &mut (ActorId, Time) {
         match &mut self.0 {
             Entries::Short(entry) => &mut entry.as_mut_slice()[at],
-            Entries::Long(entries) => &mut Arc::make_mut(entries)[at],
+            Entries::Long(long) => &mut Arc::make_mut(long).entries[at],
         }
     }
 
@@ -88,9 +115,9 @@ impl CausalContext {
                 Entries::Short(Some(other)) => {
                     let mut entries = vec![*other];
                     entries.insert(at, entry);
-                    self.0 = Entries::Long(Arc::new(entries));
+                    self.0 = Entries::Long(Arc::new(Long { entries, listed: None }));
                 }
-                Entries::Long(entries) => Arc::make_mut(entries).insert(at, entry),
+                Entries::Long(long) => Arc::make_mut(long).entries.insert(at, entry),
             },
         }
     }
@@ -138,14 +165,14 @@ impl CausalContext {
         entries.dedup_by_key(|entry| entry.0);
         match entries[..] {
             [only] => Self(Entries::Short(Some(only))),
-            _ => Self(Entries::Long(Arc::new(entries))),
+            _ => Self(Entries::Long(Arc::new(Long { entries, listed: None }))),
         }
     }
 }
 
 impl Ord for CausalContext {
     fn cmp(&self, other: &Self) -> Ordering {
-        self.entries().cmp(other.entries())
+        (self.entries(), self.listed()).cmp(&(other.entries(), other.listed()))
     }
 }
 
@@ -165,6 +192,9 @@ const HEAD_BYTES: usize = 2 + 8;
 const ENTRY_BYTES: usize = 8 + 8;
 /// The length of the checksum, which is the CRC-32 of all before it.
 const CHECKSUM_BYTES: usize = 4;
+/// Listed cells follow a whole context, where release 0.4.0 ignores them. They start with these bytes and end with a
+/// second checksum. Their length is odd, so [`checked_part`] cannot mistake them for entries.
+const LIST_START: [u8; 3] = [MAGIC, 0, b'L'];
 
 /// Why bytes are not a context.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -214,6 +244,12 @@ impl CausalContext {
         }
         let checksum = crc32fast::hash(&out);
         out.put_u32(checksum);
+        if let Some(listed) = self.listed() {
+            out.put_slice(&LIST_START);
+            listed.encode(&mut out);
+            let checksum = crc32fast::hash(&out);
+            out.put_u32(checksum);
+        }
         out.freeze()
     }
 
@@ -254,7 +290,17 @@ impl CausalContext {
             let both = u128::from_be_bytes(*entry);
             Dot { actor: ActorId((both >> 64) as u64), time: Time(both as u64) }
         };
-        Ok(entries.as_chunks().0.iter().map(entry).collect())
+        let context: Self = entries.as_chunks().0.iter().map(entry).collect();
+        let Some(mut rest) = bytes[content.len() + CHECKSUM_BYTES..].strip_prefix(&LIST_START) else {
+            return Ok(context);
+        };
+        let listed = ListedCells::decode(&mut rest).ok_or(ContextError::Checksum)?;
+        let checksum = crc32fast::hash(&bytes[..bytes.len() - rest.len()]);
+        if rest.starts_with(&checksum.to_be_bytes()) {
+            Ok(context.with_listed(listed))
+        } else {
+            Err(ContextError::Checksum)
+        }
     }
 }
 
@@ -377,5 +423,30 @@ mod tests {
             assert!(CausalContext::decode(&damaged, || identity("k")).is_err(), "byte {i}");
         }
         assert_eq!(CausalContext::decode(&[0x83; 14], || identity("k")), Err(ContextError::Version));
+    }
+
+    #[test]
+    fn listed_cells_follow_a_context_that_earlier_releases_can_read() {
+        use crate::domain::cell::{Element, Path};
+
+        let member = |name: &'static str| CellKey { path: Path::root(), element: Element::Member(name.into()) };
+        let (plain, mut listed) = (CausalContext::from_iter([dot(1, 5)]), ListedCells::new(7));
+        listed.add(&member("x"), dot(1, 9));
+        let context = plain.clone().with_listed(listed);
+        let shown = [("x", 9), ("y", 5), ("x", 8), ("y", 9)]
+            .map(|(name, time)| context.may_have_shown(&member(name), dot(1, time)));
+        assert_eq!(shown, [true, true, false, false]);
+
+        let (bytes, plain) = (context.encode(identity("k")), plain.encode(identity("k")));
+        assert_eq!(checked_part(&bytes), checked_part(&plain));
+        assert_eq!(CausalContext::decode(&bytes.repeat(2), || identity("k")), Ok(context));
+        assert_eq!(CausalContext::decode(&bytes, || identity("other")), Ok(CausalContext::new()));
+        for at in plain.len() + LIST_START.len()..bytes.len() {
+            let mut damaged = bytes.to_vec();
+            damaged[at] ^= 0x80;
+            for bad in [&bytes[..at], &damaged[..]] {
+                assert_eq!(CausalContext::decode(bad, || identity("k")), Err(ContextError::Checksum), "byte {at}");
+            }
+        }
     }
 }

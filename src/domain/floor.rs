@@ -75,7 +75,7 @@ impl Floors {
         if self.is_empty() {
             return false;
         }
-        let covers = |target: FloorTarget| self.0.get(&target).is_some_and(|context| context.covers(dot));
+        let covers = |target: FloorTarget| self.0.get(&target).is_some_and(|context| context.may_have_shown(key, dot));
         let around = match key.element {
             Element::Sibling(_) => covers(FloorTarget::Siblings),
             _ => key.path.prefixes().any(|path| covers(FloorTarget::Subtree(path))),

@@ -20,6 +20,7 @@ pub(crate) mod imported;
 pub mod index;
 pub mod key;
 pub(crate) mod latin_1;
+pub(crate) mod listed_cells;
 pub(crate) mod metadata;
 pub mod object;
 pub(crate) mod object_size;

@@ -157,7 +157,9 @@ impl Written {
     /// The values that stay beside the new one.
     pub(crate) fn kept<'a>(&'a self, seen: &'a LiveCells) -> impl Iterator<Item = &'a Content> {
         let floor = self.delta.floors.iter().find(|floor| floor.target == FloorTarget::Siblings);
-        let kept = seen.siblings().filter(move |(dot, _)| floor.is_none_or(|floor| !floor.context.covers(*dot)));
+        let kept = seen
+            .siblings()
+            .filter(move |(dot, _)| floor.is_none_or(|floor| !floor.context.may_have_shown(&sibling_key(*dot), *dot)));
         kept.map(|(_, content)| content)
     }
 }
@@ -196,8 +198,14 @@ impl Put {
             covered.join(&context_of(seen));
         }
         let data_type = seen.data_type_clock();
-        let replaces_data_type = !data_type.is_empty() && covered.covers_all(&data_type);
-        let kept: Vec<&Content> = seen.siblings().filter(|(dot, _)| !covered.covers(*dot)).map(|(_, c)| c).collect();
+        let is_unseen_update =
+            |cell: &Cell| cell.key.is_root_presence() && !covered.may_have_shown(&cell.key, cell.dot);
+        let replaces_data_type = !data_type.is_empty() && !seen.all().iter().any(is_unseen_update);
+        let kept: Vec<&Content> = seen
+            .siblings()
+            .filter(|(dot, _)| !covered.may_have_shown(&sibling_key(*dot), *dot))
+            .map(|(_, c)| c)
+            .collect();
 
         let siblings = kept.len() + 1 + usize::from(!data_type.is_empty() && !replaces_data_type);
         let size_bytes = object_size::object_bytes(kept.iter().copied().chain([&self.content]), props.dvv_enabled);
@@ -211,16 +219,20 @@ impl Put {
 
         let mut floors = Vec::new();
         if replaces_data_type {
-            floors.push(Floor { target: FloorTarget::Subtree(Path::root()), context: data_type });
+            let context = if covered.covers_all(&data_type) { data_type } else { covered.clone() };
+            floors.push(Floor { target: FloorTarget::Subtree(Path::root()), context });
         }
         if !covered.is_empty() {
             floors.push(Floor { target: FloorTarget::Siblings, context: covered });
         }
-        let key = CellKey { path: Path::root(), element: Element::Sibling(dot.time) };
-        let puts = vec![Cell { key, dot, payload: Payload::Content(Box::new(self.content)) }];
+        let puts = vec![Cell { key: sibling_key(dot), dot, payload: Payload::Content(Box::new(self.content)) }];
         let delta = Delta { dot, puts, floors };
         Ok(Written { delta, siblings, size_bytes, entries_added, entries_removed })
     }
+}
+
+fn sibling_key(dot: Dot) -> CellKey {
+    CellKey { path: Path::root(), element: Element::Sibling(dot.time) }
 }
 
 /// The removal of an object.

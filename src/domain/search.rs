@@ -73,6 +73,13 @@ impl Revision {
 }
 
 impl Catalog {
+    /// Whether an index may contain objects of a bucket type.
+    pub(crate) fn indexes_type(&self, index: IndexId, bucket_type: &Bytes) -> bool {
+        let of_buckets =
+            self.buckets.iter().filter(|(name, _)| name.bucket_type == *bucket_type).flat_map(|(_, own)| own);
+        self.types.get(bucket_type).into_iter().chain(of_buckets).any(|attachment| attachment.index == index)
+    }
+
     pub(crate) fn revision(&self, index: IndexId) -> Revision {
         Revision { generation: self.generation, fingerprint: self.fingerprints.get(&index).copied().unwrap_or(0) }
     }

@@ -49,6 +49,11 @@ impl HybridClock {
         (self.wall)()
     }
 
+    /// The same in microseconds.
+    pub(super) fn now(&self) -> Time {
+        Time(u64::try_from(self.wall().as_micros()).unwrap_or(u64::MAX))
+    }
+
     /// Makes a context cover no dot of this server that is not issued yet.
     ///
     /// # Errors
@@ -76,7 +81,7 @@ impl HybridClock {
     /// When the store grants no more times.
     pub(super) fn draw(&self) -> Result<Dot, StoreError> {
         loop {
-            let wall = u64::try_from(self.wall().as_micros()).unwrap_or(u64::MAX);
+            let wall = self.now().0;
             // This is read before the grant and the actor. `go_on_as` depends on that.
             let issued = self.issued.load(Ordering::Acquire);
             let next = wall.max(issued + 1);

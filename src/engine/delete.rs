@@ -1,5 +1,6 @@
 //! Deletes an object. [`Engine::delete_with`] lists the steps in order.
 
+use super::datacenters::RemoteSteps;
 use super::idempotency::Once;
 use super::import::riak_contexts::Use;
 use super::objects::count_entries;
@@ -13,7 +14,7 @@ use crate::domain::precondition::Unmet;
 use crate::domain::props::BucketProps;
 use crate::domain::quorum::Quorum;
 use crate::domain::selection::{LiveCells, Selection};
-use crate::store::Demand;
+use crate::store::{Demand, OtherDatacenters};
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::operation::Operation;
 use crate::support::telemetry::tally;
@@ -32,7 +33,10 @@ impl Engine {
         let condition = props.is_consistent().then(|| consistent::delete(&mut request));
 
         let mut reservation = match guarantees.keyed(name, |hash| hash.bytes(b"delete").optional(&request.context)) {
-            Some(keyed) => Box::pin(inner.once(keyed, (props, guarantees), request.write.timeout, receipt)).await?,
+            Some(keyed) => {
+                let is_conditional = condition.is_some() || guarantees.is_conditional();
+                Box::pin(inner.once(keyed, (props, guarantees), request.write.timeout, is_conditional, receipt)).await?
+            }
             None => Once::Unkeyed,
         };
         if reservation.is_repeated() {
@@ -40,13 +44,25 @@ impl Engine {
         }
         inner.adopt(name, &mut request.context, Use::Vclock, receipt).await?;
         let guarantees = &*self.adopted(name, guarantees, receipt).await?;
-        let Some(delete) = ValidDelete::validate(self, name, props, request, condition, guarantees)? else {
+        let Some(mut delete) = ValidDelete::validate(self, name, props, request, condition, guarantees)? else {
             return Ok(WriteOutcome::Applied);
         };
 
-        let _permit = inner.permit(name, props, 0, delete.demand).await?;
+        let remote = match self.datacenters() {
+            Some(datacenters) => Some(Box::pin(delete.prepare_remote(datacenters)).await?),
+            None => None,
+        };
+        let permit = inner.permit(name, props, 0, delete.demand).await?;
         let _sync_on_return = inner.sync_on_write(props, guarantees.sync_on_write, receipt);
-        Ok(delete.write(&mut reservation, receipt).await?.map_or(WriteOutcome::Applied, WriteOutcome::Unmet))
+        let (is_written, unmet) = delete.write(&mut reservation, receipt).await?;
+        let mut permit = Some(permit);
+        if let Some(remote) = remote {
+            remote.finish(&mut permit).await?;
+        }
+        if is_written {
+            self.notice_tombstones(name, &inner.store.inspect(name, delete.demand, receipt).await?.values.cells);
+        }
+        Ok(unmet.map_or(WriteOutcome::Applied, WriteOutcome::Unmet))
     }
 
     /// Removes an object. If it does not exist, this is not an error.
@@ -73,6 +89,8 @@ struct ValidDelete<'a> {
     name: &'a ObjectName,
     props: &'a BucketProps,
     context: Option<CausalContext>,
+    /// Without a context, this covers the siblings that were fetched from other datacenters. Later ones are concurrent.
+    fetched: Option<CausalContext>,
     /// Only a strongly consistent type has one.
     condition: Option<PutCondition>,
     read: ReadOptions,
@@ -116,11 +134,29 @@ impl<'a> ValidDelete<'a> {
         let demand = inner.demand(write.level(inner, props).at_least_majority(), write.timeout);
         let demand = Demand { is_conditional: guarantees.is_conditional() || condition.is_some(), ..demand };
 
-        Ok(Some(Self { engine, name, props, context, condition, read, write, guarantees, demand }))
+        Ok(Some(Self { engine, name, props, context, fetched: None, condition, read, write, guarantees, demand }))
     }
 
-    /// Commits the tombstone together with the idempotency key, or returns the precondition that failed.
-    async fn write(&self, reservation: &mut Once<'_>, receipt: &mut Receipt) -> Result<Option<Unmet>, EngineError> {
+    /// Runs the steps that may wait for other datacenters before the object is locked.
+    async fn prepare_remote(
+        &mut self,
+        datacenters: &'a dyn OtherDatacenters,
+    ) -> Result<Box<RemoteSteps<'a>>, EngineError> {
+        if self.context.is_some() {
+            self.context = Some(datacenters.fetch_replaced(self.name, self.context.take(), self.demand).await?);
+        } else if self.props.keeps_siblings() && !self.demand.is_conditional {
+            self.fetched = Some(datacenters.fetch_replaced(self.name, None, self.demand).await?);
+        }
+        RemoteSteps::begin(datacenters, self.name, self.props, self.write, &mut self.demand).await
+    }
+
+    /// Commits the tombstone together with the idempotency key. Returns whether anything was written, and the
+    /// precondition that failed.
+    async fn write(
+        &self,
+        reservation: &mut Once<'_>,
+        receipt: &mut Receipt,
+    ) -> Result<(bool, Option<Unmet>), EngineError> {
         let Self { engine, name, props, demand, .. } = *self;
         let mut unmet = None;
         let resolve = |seen: LiveCells| {
@@ -136,12 +172,11 @@ impl<'a> ValidDelete<'a> {
         if let Some(race) = race {
             Box::pin(race.end(written.as_ref().copied(), demand)).await;
         }
-        if written.map_err(|error| self.write.failure(props, error))? {
-            engine.notice_tombstones(name, &inner.store.inspect(name, demand, receipt).await?.values.cells);
-        } else if matches!(unmet, None | Some(Unmet::Missing(_))) {
+        let is_written = written.map_err(|error| self.write.failure(props, error))?;
+        if !is_written && matches!(unmet, None | Some(Unmet::Missing(_))) {
             inner.use_key(reservation, receipt).await?;
         }
-        Ok(unmet)
+        Ok((is_written, unmet))
     }
 
     /// Computes the delta from the cells that were read. `None` if there is nothing to delete.
@@ -151,10 +186,14 @@ impl<'a> ValidDelete<'a> {
             self.read.check_confirmed(props, seen)?;
         }
         let delete = Delete { context: self.context.clone(), deleted_at: inner.clock.wall() };
-        let Some(tombstone) = delete.tombstone(seen, props) else {
+        let Some(mut tombstone) = delete.tombstone(seen, props) else {
             // The tombstone may hide the loser of a race, or a sibling from a time with `allow_mult`.
             return inner.without_losers(seen, props);
         };
+        if let Some(fetched) = &self.fetched {
+            tombstone.context = seen.data_type_clock();
+            tombstone.context.join(fetched);
+        }
         // Riak checks the write only when there is something to write.
         self.write.check(props)?;
         check_hooks(props)?;

@@ -15,8 +15,8 @@ use crate::domain::idempotency::{Fingerprint, UsedKey};
 use crate::domain::key::ObjectName;
 use crate::domain::props::BucketProps;
 use crate::domain::quorum::Level;
-use crate::store::Store;
 use crate::store::used_keys::{Attempt, KeyLimits, KeyedWrite, Reserved};
+use crate::store::{Demand, Store};
 use crate::support::receipt::{Cause, Receipt};
 use crate::support::telemetry::task::{self, AbortOnDropHandle};
 
@@ -78,7 +78,7 @@ impl Engine {
         };
         self.inner.check_name(name)?;
         let (props, mut receipt) = (self.plain_props(&name.bucket)?, Receipt::default());
-        let mut once = self.inner.once(keyed, (&props, guarantees), None, &mut receipt).await?;
+        let mut once = self.inner.once(keyed, (&props, guarantees), None, false, &mut receipt).await?;
         self.inner.use_key(&mut once, &mut receipt).await
     }
 }
@@ -93,13 +93,18 @@ impl Inner {
         write: KeyedWrite<'a>,
         (props, guarantees): (&BucketProps, &Guarantees),
         timeout: Option<Duration>,
+        is_conditional: bool,
         receipt: &mut Receipt,
     ) -> Result<Once<'a>, EngineError> {
         let (abilities, demand) = (self.store.abilities(), self.demand(Level::majority(props.n_val), nonzero(timeout)));
         let _lock = self.locks.lock(&write.id, demand.timeout).await?;
         let _entered = abilities.enter()?;
         let _sync = self.sync_on_write(props, guarantees.sync_on_write, receipt);
-        match abilities.used_keys()?.reserve(write, self.key_limits, demand, receipt).await? {
+        match abilities
+            .used_keys()?
+            .reserve(write, self.key_limits, Demand { is_conditional, ..demand }, receipt)
+            .await?
+        {
             Reserved::Free(attempt) => Ok(Once::First { attempt, _lock }),
             Reserved::Used(fingerprint) if fingerprint == write.fingerprint => {
                 receipt.note_replayed();

@@ -59,6 +59,7 @@ use self::watch::watched::Watched;
 use crate::domain::context::{CausalContext, ContextError, ObjectIdentity};
 use crate::domain::delta::Delta;
 use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::listed_cells::ListedCells;
 use crate::domain::object;
 use crate::domain::props::{BucketProps, SyncOnWrite};
 use crate::domain::quorum::Level;
@@ -68,7 +69,7 @@ use crate::store::used_keys::{Attempt, KeyLimits};
 use crate::store::write_budget::WritePermit;
 use crate::store::{Demand, Snapshot, Store};
 use crate::support::budget::MemoryBudget;
-use crate::support::receipt::Receipt;
+use crate::support::receipt::{Cause, Receipt};
 use crate::support::telemetry::measure::Measure;
 use crate::support::telemetry::metrics;
 use crate::support::telemetry::task::AbortOnDropHandle;
@@ -420,7 +421,7 @@ impl Inner {
     fn context(&self, name: &ObjectName, bytes: &[u8]) -> Result<CausalContext, EngineError> {
         // The bytes after the longest allowed context are not read.
         let bytes_max = CausalContext::bytes_of(self.options.context_actors_max);
-        let read = bytes.get(..bytes_max).unwrap_or(bytes);
+        let read = bytes.get(..bytes_max + ListedCells::BYTES_MAX).unwrap_or(bytes);
         let mut context = CausalContext::decode(read, || ObjectIdentity::of(name)).or_else(|error| match error {
             ContextError::Checksum if bytes.len() > bytes_max => {
                 Err(EngineError::TooManyActors(CausalContext::actors_in(bytes)))
@@ -428,6 +429,13 @@ impl Inner {
             _ if is_riak_clock(bytes) => Ok(CausalContext::new()),
             other => Err(other.into()),
         })?;
+        if context.entries().len() > self.options.context_actors_max {
+            return Err(EngineError::TooManyActors(context.entries().len()));
+        }
+        // The data has moved to a store that would ignore the list.
+        if context.listed().is_some() && self.store.abilities().datacenters.is_none() {
+            return Err(Cause::IncompleteContext.error().into());
+        }
         self.clock.clamp(&mut context)?;
         self.store.note_seen(name, &context);
         Ok(context)

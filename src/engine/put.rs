@@ -4,6 +4,7 @@ use std::pin::pin;
 
 use bytes::Bytes;
 
+use super::datacenters::RemoteSteps;
 use super::idempotency::Once;
 use super::import::riak_contexts::Use;
 use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN, Turn};
@@ -24,7 +25,7 @@ use crate::domain::precondition::Unmet;
 use crate::domain::props::BucketProps;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::domain::{index, object_size};
-use crate::store::Demand;
+use crate::store::{Demand, OtherDatacenters};
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::operation::Operation;
 use crate::support::telemetry::tally::{self, Event};
@@ -72,7 +73,11 @@ impl Engine {
         let keyed =
             guarantees.keyed(name, |hash| hash.put(&request.content, &request.indexes).optional(&request.context));
         let reservation = match keyed {
-            Some(keyed) => Box::pin(inner.once(keyed, (props, guarantees), request.options.timeout, receipt)).await?,
+            Some(keyed) => {
+                let is_conditional = request.condition != PutCondition::default() || guarantees.is_conditional();
+                Box::pin(inner.once(keyed, (props, guarantees), request.options.timeout, is_conditional, receipt))
+                    .await?
+            }
             None => Once::Unkeyed,
         };
         if reservation.is_repeated() {
@@ -83,8 +88,13 @@ impl Engine {
         }
         inner.adopt(name, &mut request.context, Use::Vclock, receipt).await?;
         let guarantees = &*self.adopted(name, guarantees, receipt).await?;
-        let (valid, put) = ValidPut::validate(self, name, props, request, replaces_all, guarantees, receipt).await?;
+        let (mut valid, mut put) =
+            ValidPut::validate(self, name, props, request, replaces_all, guarantees, receipt).await?;
 
+        let remote = match self.datacenters() {
+            Some(datacenters) => Some(Box::pin(valid.prepare_remote(datacenters, &mut put.context)).await?),
+            None => None,
+        };
         let (turn, permit) = valid.admit(&put.content).await?;
         let may_be_late = props.is_consistent() && !guarantees.is_conditional();
         if may_be_late && Box::pin(self.is_late(name, props, (put.condition, &put.context), receipt)).await? {
@@ -96,6 +106,10 @@ impl Engine {
             return Ok(WriteOutcome::Unmet(unmet));
         }
 
+        let mut permit = Some(permit);
+        if let Some(remote) = remote {
+            remote.finish(&mut permit).await?;
+        }
         if return_view && !props.is_write_once() {
             return valid.read_result(permit, sink, receipt).await.map(WriteOutcome::AppliedAndRead);
         }
@@ -247,6 +261,16 @@ impl<'a> ValidPut<'a> {
         Ok((valid, Put { content, context, condition }))
     }
 
+    /// Runs the steps that may wait for other datacenters before the object is locked.
+    async fn prepare_remote(
+        &mut self,
+        datacenters: &'a dyn OtherDatacenters,
+        context: &mut CausalContext,
+    ) -> Result<Box<RemoteSteps<'a>>, EngineError> {
+        *context = datacenters.fetch_replaced(self.name, Some(context.clone()), self.demand).await?;
+        RemoteSteps::begin(datacenters, self.name, self.props, self.options, &mut self.demand).await
+    }
+
     /// Waits for write memory and the object's lock. A large put first queues behind other large writes.
     async fn admit(&self, content: &Content) -> Result<(Turn, ObjectPermit<'a>), EngineError> {
         let (inner, MetadataSize { elements, names_bytes }) = (&self.engine.inner, self.metadata);
@@ -303,10 +327,10 @@ impl<'a> ValidPut<'a> {
         Ok(written.delta)
     }
 
-    /// Reads the object under its lock. If no read memory is free, the lock is released before waiting for it.
+    /// Reads the object. If no read memory is free, the lock is released before waiting for it.
     async fn read_result(
         &self,
-        permit: ObjectPermit<'a>,
+        permit: Option<ObjectPermit<'a>>,
         sink: Option<&mut (dyn ValueSink + Send)>,
         receipt: &mut Receipt,
     ) -> Result<ObjectView, EngineError> {

@@ -124,6 +124,9 @@ impl Engine {
         let CheckedReplacement { name, props, writes, is_continued, last_modified, mut condition } = checked;
         let inner = &self.inner;
         let demand = Demand { is_conditional: condition != ReplaceCondition::Always, ..inner.majority_of(&props) };
+        if let Some(datacenters) = self.datacenters().filter(|_| !is_continued && props.keeps_siblings()) {
+            datacenters.fetch_replaced(&name, None, demand).await?;
+        }
         for (index, write) in writes.into_iter().enumerate() {
             let is_first = index == 0 && !is_continued;
             let size_bytes = match &write {

@@ -15,6 +15,7 @@ use crate::domain::dot::Time;
 use crate::domain::expiry;
 use crate::domain::feed::{Position, SEARCH_FEED, searched_object};
 use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::search::IndexId;
 use crate::store::OpenObject;
 use crate::store::change_log::ChangeLog;
 use crate::support::fault;
@@ -57,14 +58,15 @@ impl SearchFeed<'_> {
         self.log.latest()
     }
 
-    /// Returns a position that covers every write that any server acknowledged before this call. Waits until the feed
-    /// can be read up to that position.
+    /// Returns a position that covers every write to an index that any server acknowledged before this call. Waits until
+    /// the feed can be read up to that position.
     ///
     /// # Errors
     /// When another datacenter is unreachable or far ahead of this one, or the feed cannot be read.
-    pub(crate) async fn acknowledged_position(self) -> Result<Position, String> {
+    pub(crate) async fn acknowledged_position(self, index: IndexId) -> Result<Position, String> {
+        let catalog = self.engine.buckets().catalog();
         if let Some(datacenters) = self.engine.datacenters()
-            && !datacenters.wait_for_writes().await
+            && !datacenters.wait_for_writes(&|bucket_type| catalog.indexes_type(index, bucket_type)).await
         {
             return Err("another datacenter is unreachable, or this one is still catching up".to_owned());
         }

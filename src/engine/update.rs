@@ -4,6 +4,7 @@ use std::pin::pin;
 
 use bytes::Bytes;
 
+use super::datacenters::RemoteSteps;
 use super::datatypes::DataTypeBucket;
 use super::idempotency::Once;
 use super::import::riak_contexts::Use;
@@ -22,7 +23,7 @@ use crate::domain::object;
 use crate::domain::precondition::Unmet;
 use crate::domain::props::BucketProps;
 use crate::domain::selection::{LiveCells, Selection};
-use crate::store::{Demand, OpenObject};
+use crate::store::{Demand, OpenObject, OtherDatacenters};
 use crate::support::budget::Allowance;
 use crate::support::receipt::{Cause, Receipt};
 use crate::support::telemetry::operation::Operation as Timed;
@@ -91,11 +92,19 @@ impl Engine {
         if guarantees.replaces_value {
             Box::pin(update.prepare_edit()).await?;
         }
+        let remote = match self.datacenters() {
+            Some(datacenters) => Some(Box::pin(update.prepare_remote(datacenters, context.as_ref())).await?),
+            None => None,
+        };
         let (turn, permit) = update.admit(&operation).await?;
         let _sync_on_return = self.inner.sync_on_write(update.props, guarantees.sync_on_write, receipt);
         // Pinning the large future here avoids moving it.
         if let Some(unmet) = turn.run(pin!(update.write(operation, context.as_ref(), reservation, receipt))).await? {
             return Ok(UpdateOutcome::Unmet(unmet));
+        }
+        let mut permit = Some(permit);
+        if let Some(remote) = remote {
+            remote.finish(&mut permit).await?;
         }
         if sink.is_none() && !guarantees.returns_object {
             return Ok(UpdateOutcome::Applied);
@@ -195,7 +204,14 @@ impl<'a> ValidUpdate<'a> {
         let Some(keyed) = self.guarantees.keyed(self.name, |hash| hash.update(operation).optional(context)) else {
             return Ok(Once::Unkeyed);
         };
-        Box::pin(self.engine.inner.once(keyed, (self.props, self.guarantees), self.options.timeout, receipt)).await
+        Box::pin(self.engine.inner.once(
+            keyed,
+            (self.props, self.guarantees),
+            self.options.timeout,
+            self.demand.is_conditional,
+            receipt,
+        ))
+        .await
     }
 
     /// Answers a request that was already applied. The sink receives the current value.
@@ -239,6 +255,18 @@ impl<'a> ValidUpdate<'a> {
     /// another server would add that server's share of the old counter to the new one.
     fn may_rewrite(&self) -> bool {
         !self.engine.is_shared()
+    }
+
+    /// Runs the steps that may wait for other datacenters before the object is locked.
+    async fn prepare_remote(
+        &mut self,
+        datacenters: &'a dyn OtherDatacenters,
+        context: Option<&CausalContext>,
+    ) -> Result<Box<RemoteSteps<'a>>, EngineError> {
+        if let Some(context) = context {
+            datacenters.fetch_listed(self.name, context, self.demand).await?;
+        }
+        RemoteSteps::begin(datacenters, self.name, self.props, *self.options, &mut self.demand).await
     }
 
     /// Waits for write memory and the object's lock. A large update first queues behind other large updates.
@@ -345,11 +373,11 @@ impl<'a> ValidUpdate<'a> {
 
     /// Opens the updated object for reading.
     ///
-    /// The object is opened under its lock, so the value contains no later update. A lock holder must not wait for read
+    /// If the caller still has the lock, the value contains no later update. A lock holder must not wait for read
     /// memory, though. If none is free, this returns `None`.
     async fn open_result(
         &self,
-        permit: ObjectPermit<'a>,
+        permit: Option<ObjectPermit<'a>>,
         receipt: &mut Receipt,
     ) -> Result<Option<OpenObject>, EngineError> {
         let inner = &self.engine.inner;

@@ -111,7 +111,7 @@ impl Search {
         let id = engine.buckets().catalog().indexes.get(index).ok_or(SearchError::NoIndex)?.id;
         let unavailable = |reason: &str| SearchError::Unavailable(format!("cannot wait for recent writes: {reason}"));
         let feed = engine.search_feed().ok_or_else(|| unavailable("the store has no change feeds"))?;
-        let position = feed.acknowledged_position().await.map_err(|reason| unavailable(&reason))?;
+        let position = feed.acknowledged_position(id).await.map_err(|reason| unavailable(&reason))?;
         if board.look(id, |status| status.watermark < position) {
             board.request_round();
         }

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 use super::password::SALT_BYTES;
 use super::{Algorithm, Directory, PasswordError, PasswordHash, Refusal, Rights, TlsSupport};
 use crate::store::{Backoff, Records, SECURITY_RECORD, SharedRecords, StoreBase};
-use crate::support::receipt::{Receipt, StoreError};
+use crate::support::receipt::{Cause, Receipt, StoreError};
 use crate::support::telemetry::task;
 
 /// The key of the record. There is only one record, so that each change is atomic.
@@ -238,6 +238,9 @@ impl Security {
             // This task ends early only if the server stops.
             match writing.await.unwrap_or(Err(StoreError::Closed)) {
                 Err(StoreError::Overtaken) => backoff.wait().await?,
+                Err(StoreError::Unanswered { .. } | StoreError::Overloaded) => {
+                    return Err(Cause::ChangeInDoubt.error().into());
+                }
                 written => return Ok(written?),
             }
             self.0.reload().await?;

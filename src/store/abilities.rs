@@ -3,15 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
-use super::StoreFuture;
 use super::change_log::ChangeLog;
 use super::fence::{Entered, Fence};
 use super::maps::MapDelta;
 use super::used_keys::UsedKeys;
+use super::{Demand, StoreFuture};
 use crate::domain::cell::Cell;
+use crate::domain::context::CausalContext;
 use crate::domain::dot::Time;
 use crate::domain::idempotency::UsedKey;
 use crate::domain::index::{IndexRange, Posting};
@@ -74,9 +76,39 @@ pub(crate) trait OtherDatacenters: Sync {
     /// When a datacenter is unreachable.
     fn consult<'a>(&'a self, name: &'a ObjectName) -> StoreFuture<'a, ()>;
 
-    /// Waits until every write that another datacenter acknowledged before this call has arrived and has its feed
-    /// entries. Returns false as soon as this datacenter [is behind](DatacenterStatus::is_behind).
-    fn wait_for_writes(&self) -> BoxFuture<'_, bool>;
+    /// Afterwards, this datacenter has the cells that a context lists.
+    ///
+    /// # Errors
+    /// When they may be in an unreachable datacenter.
+    fn fetch_listed<'a>(
+        &'a self,
+        name: &'a ObjectName,
+        context: &'a CausalContext,
+        demand: Demand,
+    ) -> StoreFuture<'a, ()>;
+
+    /// Like [`fetch_listed`](Self::fetch_listed), but also tries to fetch the plain values that the context covers, so
+    /// that a put or delete can remove their index entries. `None` stands for the object's current context. Returns the
+    /// context to write with.
+    fn fetch_replaced<'a>(
+        &'a self,
+        name: &'a ObjectName,
+        context: Option<CausalContext>,
+        demand: Demand,
+    ) -> StoreFuture<'a, CausalContext>;
+
+    /// Whether a demand includes the replicas of other datacenters.
+    ///
+    /// # Errors
+    /// When it does, and a replica does not respond.
+    fn check_replicas<'a>(&'a self, name: &'a ObjectName, demand: Demand) -> StoreFuture<'a, bool>;
+
+    /// Copies an object to the replicas that a demand includes.
+    fn replicate<'a>(&'a self, name: &'a ObjectName, demand: Demand) -> StoreFuture<'a, ()>;
+
+    /// Waits until every write to the selected bucket types that another datacenter acknowledged before this call has
+    /// arrived and has its feed entries. Returns false as soon as those types [are behind](DatacenterStatus::is_behind).
+    fn wait_for_writes<'a>(&'a self, is_selected: &'a (dyn Fn(&Bytes) -> bool + Sync)) -> BoxFuture<'a, bool>;
 
     /// The time up to which reads of an object include the acknowledged writes of all datacenters.
     fn complete_until(&self, name: &ObjectName) -> Time;
@@ -96,6 +128,8 @@ pub(crate) struct DatacenterStatus {
     pub(crate) complete_until: Option<Time>,
     pub(crate) lag: Duration,
     pub(crate) scan: Option<Scan>,
+    /// Describes one failure for each bucket type that has data which cannot be copied.
+    pub(crate) failures: Vec<String>,
     /// Whether a datacenter is unreachable, a scan is needed, or the lag is well above normal.
     pub(crate) is_behind: bool,
 }

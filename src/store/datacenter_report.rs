@@ -43,7 +43,8 @@ impl DatacenterStatus {
             Some(Scan::Running) => ", comparing all objects",
             None => "",
         };
-        format!("{reachability}, {} s behind{scan}", self.lag.as_secs())
+        let failures = self.failures.iter().fold(String::new(), |text, failure| text + "; cannot copy " + failure);
+        format!("{reachability}, {} s behind{scan}{failures}", self.lag.as_secs())
     }
 
     fn completeness(&self) -> String {

@@ -238,6 +238,7 @@ async fn sweep(inner: &Inner, name: &ObjectName) -> Result<bool, EngineError> {
     if inner.is_younger(name, before, &mut Receipt::default()).await? {
         return Ok(false);
     }
+    let consulted = inner.clock.now();
     match inner.consult_datacenters(name).await {
         // The unreachable datacenter may have renewed the object. A later search decides.
         Err(error) if Cause::of(&error) == Some(Cause::DatacenterUnreachable) => return Ok(false),
@@ -248,5 +249,5 @@ async fn sweep(inner: &Inner, name: &ObjectName) -> Result<bool, EngineError> {
     // The property may have changed meanwhile, also at another server.
     inner.buckets.catch_up().await;
     let Some(age_max) = age_max() else { return Ok(false) };
-    inner.remove_expired(name, age_max, demand).await.map(|()| true)
+    inner.remove_expired(name, age_max, consulted, demand).await
 }

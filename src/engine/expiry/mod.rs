@@ -77,50 +77,48 @@ impl Inner {
         demand: Demand,
     ) -> Result<ObjectPermit<'_>, EngineError> {
         let permit = self.bare_permit(name, brought_bytes, demand.timeout).await?;
-        if let Some(age_max) = self.age_max(props) {
-            // The future is large, and most writes do not need it.
-            Box::pin(self.remove_expired(name, age_max, demand)).await?;
-        }
-        Ok(permit)
+        let Some(age_max) = self.age_max(props) else { return Ok(permit) };
+        // The future is large, and most writes do not need it.
+        Box::pin(async move {
+            let (mut permit, mut consulted) = (permit, Time::default());
+            while !self.remove_expired(name, age_max, consulted, demand).await? {
+                drop(permit);
+                consulted = self.clock.now();
+                let outcome = self.consult_datacenters(name).await;
+                permit = self.uncounted_permit(name, brought_bytes, demand.timeout).await?;
+                match outcome {
+                    // The unreachable datacenter may have renewed the object, so it stays.
+                    Err(error) if !demand.is_conditional && Cause::of(&error) == Some(Cause::DatacenterUnreachable) => {
+                        break;
+                    }
+                    outcome => outcome?,
+                }
+            }
+            Ok(permit)
+        })
+        .await
     }
 
-    /// Removes an object if it is older than `age_max`. The caller holds a permit for it.
+    /// Removes an object if it is older than `age_max`. The caller holds a permit for it. Returns `false` instead if
+    /// another datacenter could have renewed the object since the caller `consulted` it.
     pub(super) async fn remove_expired(
         &self,
         name: &ObjectName,
         age_max: Duration,
+        consulted: Time,
         demand: Demand,
-    ) -> Result<(), EngineError> {
-        let is_conditional = demand.is_conditional;
+    ) -> Result<bool, EngineError> {
         // What is removed depends on what was read, so both must meet.
         let demand = Demand { level: demand.level.at_least_majority(), is_conditional: false, ..demand };
         // Where an age costs less than the object, it comes first.
         if self.store.abilities().ages.is_some() {
             let written = self.last_write(name, demand, &mut Receipt::default()).await?;
             if written.is_none() || expiry::is_alive(written, age_max, self.clock.wall()) {
-                return Ok(());
+                return Ok(true);
             }
         }
-        let known_until = self.store.abilities().datacenters.map(|datacenters| datacenters.complete_until(name));
-        if self.remove_if_certain(name, age_max, known_until, demand).await? {
-            return Ok(());
-        }
-        match self.consult_datacenters(name).await {
-            Ok(()) => self.remove_if_certain(name, age_max, None, demand).await.map(drop),
-            // The unreachable datacenter may have renewed the object, so it stays.
-            Err(error) if !is_conditional && Cause::of(&error) == Some(Cause::DatacenterUnreachable) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    /// Removes an expired object. Returns `false` instead if a write after `known_until` could have renewed it.
-    async fn remove_if_certain(
-        &self,
-        name: &ObjectName,
-        age_max: Duration,
-        known_until: Option<Time>,
-        demand: Demand,
-    ) -> Result<bool, EngineError> {
+        let known_until =
+            self.store.abilities().datacenters.map(|datacenters| datacenters.complete_until(name).max(consulted));
         let mut is_certain = true;
         let resolve = |seen: LiveCells| {
             if !expiry::has_expired(&seen, age_max, self.clock.wall()) {

@@ -133,7 +133,13 @@ impl Engine {
         let demand = inner.majority_of(&props);
         let _permit = inner.permit(name, &props, 0, demand).await?;
         let record = inner.record(name, receipt).await?;
-        let seen = inner.store.inspect(name, demand, receipt).await?.values.cells;
+        // Unlike a read with a context, this never waits for another datacenter.
+        let mut seen = LiveCells::default();
+        let keep = |cells| {
+            seen = cells;
+            Ok(None)
+        };
+        inner.update(name, Selection::values(), demand, receipt, keep).await?;
         let verdict = imported::verdict_on_absence(Here::of(&seen), object::exists(&seen), record.as_ref());
         if verdict == Verdict::Remove {
             // The record comes first. After a crash in between, the removal would pass for that of a client.

@@ -18,6 +18,7 @@
 //! - `names`, `cleaner`, `entries`, `records`: keys and buckets, secondary indexes, bucket types
 //! - `change_log`, `change_rows`: change feeds
 //! - `datacenters`: several datacenters that accept writes independently
+//! - `listed_removals`, `marked_presence`: removes of data whose actor's earlier writes may not have arrived
 //! - `idempotency`: idempotency keys
 //! - `record_checks`: when a change of bucket types or users holds at all servers
 //! - `recovery`: the removal of what a crashed server has left in lists of keys and indexes
@@ -43,7 +44,9 @@ mod entries;
 mod idempotency;
 mod lease;
 mod levels;
+mod listed_removals;
 mod long_names;
+mod marked_presence;
 mod milestones;
 mod names;
 mod page_size;

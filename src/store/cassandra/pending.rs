@@ -87,11 +87,8 @@ impl Marker {
             return Err(StoreError::Unanswered { wanted: 1, had: 0 });
         }
         sleep(until(requests.clock.wall(), end)).await;
-        let mut stream = Stream::new(self.object.clone(), rows::sections_to(CONTENT), PAGE_ROWS);
-        while !stream.is_ended {
-            stream.go_on(requests, Effort { consistency: Consistency::All, ..effort }).await?;
-            stream.rows.clear();
-        }
+        let cells = Stream::new(self.object.clone(), rows::sections_to(CONTENT), PAGE_ROWS);
+        requests.repair(cells, Effort { consistency: Consistency::All, ..effort }).await?;
         self.delete(requests, effort).await
     }
 

@@ -6,9 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::complete_writes::Known;
-use super::database::{Consistency, Part, Partition, Replicas, Slice};
+use super::database::{Consistency, Part, Partition, Replicas, Row, Slice};
 use super::datacenters::{Arrived, Datacenters};
 use super::lease::Leases;
+use super::marked_presence;
 use super::page_size::FIRST_ROWS;
 use super::precautions::Precaution;
 use super::progress::{self, Progress};
@@ -21,6 +22,7 @@ use crate::domain::cell::{Cell, CellKey, Element, Path, Payload};
 use crate::domain::context::CausalContext;
 use crate::domain::dot::{ActorId, Dot};
 use crate::domain::key::ObjectName;
+use crate::domain::listed_cells::ListedCells;
 use crate::domain::object_size::content_bytes;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::{CellPages, StoreFuture};
@@ -84,14 +86,14 @@ pub(super) struct Found {
 }
 
 /// What selections take of the content of an object.
-struct SelectedContent<'a> {
+pub(super) struct SelectedContent<'a> {
     paths: Vec<&'a Path>,
     /// The places of single cells, in order.
     places: Vec<Bytes>,
 }
 
 impl<'a> SelectedContent<'a> {
-    fn of(selections: &'a [Selection]) -> Self {
+    pub(super) fn of(selections: &'a [Selection]) -> Self {
         let (mut paths, mut places) = (Vec::new(), Vec::new());
         for selection in selections.iter().filter(|selection| section(selection) == CONTENT) {
             match selection {
@@ -102,6 +104,14 @@ impl<'a> SelectedContent<'a> {
         }
         places.dyn_sort();
         Self { paths, places }
+    }
+
+    /// The streams of one actor's selected rows.
+    pub(super) fn streams(&self, object: &Partition, actor: ActorId) -> Vec<Stream> {
+        let stream = |slice| Stream::new(object.clone(), slice, PAGE_ROWS);
+        let of_paths = self.paths.iter().map(|path| stream(rows::content_rows(actor, path, None)));
+        let of_places = self.places.chunks(PLACES_TOGETHER).map(|places| places.iter().cloned().map(Part::Blob));
+        of_paths.chain(of_places.map(|places| stream(rows::content_of(actor)).among(places.collect()))).collect()
     }
 
     /// Whether a row is worth decoding. An update needs few of them.
@@ -241,7 +251,10 @@ impl Reader {
                 values.push(rows::cell(row)?);
             }
             let content = rows.iter().filter(|row| row.section == CONTENT).map(rows::cell);
-            let content = if is_whole { Some(content.collect::<Result<_, _>>()?) } else { None };
+            let content = if is_whole { Some(content.collect::<Result<Vec<_>, _>>()?) } else { None };
+            if let Some(arrived) = &arrived {
+                context = arrived.with_list(context, &shown, &values, content.as_deref());
+            }
             return Ok(Some(Look { at, shown, arrived, values, content, context }));
         }
     }
@@ -292,14 +305,21 @@ impl Reader {
             for row in stream.rows.drain(..) {
                 read.push(ObjectRow::read(row)?);
             }
-            if stream.is_ended || read.last().is_some_and(|row| row.section == CONTENT) {
-                return Ok(FirstRows { rows: read, is_whole: stream.is_ended });
+            if stream.is_ended {
+                marked_presence::filter_whole(&mut read);
+                return Ok(FirstRows { rows: read, is_whole: true });
+            }
+            if read.last().is_some_and(|row| row.section == CONTENT) {
+                // The content will be read again.
+                read.retain(|row| !row.is_marked || row.section == HEADS);
+                marked_presence::filter_part(&mut read, partition, &self.requests, effort).await?;
+                return Ok(FirstRows { rows: read, is_whole: false });
             }
         }
         // The first row of content may come after very many deletions, which an update need not pass.
         let stream = Stream::new(partition.clone(), rows::sections_to(SIBLINGS), FIRST_ROWS);
-        let rows = self.requests.rows(stream, effort).await?.into_iter().map(ObjectRow::read);
-        Ok(FirstRows { rows: rows.collect::<Result<_, _>>()?, is_whole: false })
+        let rows = self.requests.rows(stream, effort).await?;
+        Ok(FirstRows { rows: self.decode(partition, rows, effort).await?, is_whole: false })
     }
 
     /// Adds the values that are stored in chunks.
@@ -420,30 +440,38 @@ impl Reader {
     async fn find_content(
         &self,
         partition: &Partition,
-        SelectedContent { paths, places }: &SelectedContent<'_>,
+        content: &SelectedContent<'_>,
         writers: &[ActorId],
         effort: Effort,
     ) -> Result<Vec<Cell>, StoreError> {
-        let stream = |slice| Stream::new(partition.clone(), slice, PAGE_ROWS);
-        let streams = writers.iter().flat_map(|&actor| {
-            let of_paths = paths.iter().map(move |path| stream(rows::content_rows(actor, path, None)));
-            let of_places = places.chunks(PLACES_TOGETHER).map(|places| places.iter().cloned().map(Part::Blob));
-            of_paths.chain(of_places.map(move |places| stream(rows::content_of(actor)).among(places.collect())))
-        });
+        let streams = writers.iter().flat_map(|&actor| content.streams(partition, actor));
         let reading = streams.map(|stream| self.requests.rows(stream, effort));
         let mut cells = Vec::new();
         for rows in join_all(reading).await {
-            for row in rows? {
-                cells.push(rows::cell(&ObjectRow::read(row)?)?);
+            for row in self.decode(partition, rows?, effort).await? {
+                cells.push(rows::cell(&row)?);
             }
         }
         Ok(cells)
     }
 
     /// Reads rows of an object.
-    async fn rows(&self, name: &ObjectName, rows: Slice, effort: Effort) -> Result<Vec<ObjectRow>, StoreError> {
-        let rows = Stream::new(rows::partition(name), rows, FIRST_ROWS);
-        self.requests.rows(rows, effort).await?.into_iter().map(ObjectRow::read).collect()
+    pub(super) async fn rows(
+        &self,
+        name: &ObjectName,
+        rows: Slice,
+        effort: Effort,
+    ) -> Result<Vec<ObjectRow>, StoreError> {
+        let partition = rows::partition(name);
+        let rows = self.requests.rows(Stream::new(partition.clone(), rows, FIRST_ROWS), effort).await?;
+        self.decode(&partition, rows, effort).await
+    }
+
+    /// Decodes some rows of an object, without the marked rows that do not count.
+    async fn decode(&self, object: &Partition, rows: Vec<Row>, effort: Effort) -> Result<Vec<ObjectRow>, StoreError> {
+        let mut rows: Vec<ObjectRow> = rows.into_iter().map(ObjectRow::read).collect::<Result<_, _>>()?;
+        marked_presence::filter_part(&mut rows, object, &self.requests, effort).await?;
+        Ok(rows)
     }
 
     /// Reads the siblings of an object, without the values that are stored in chunks.
@@ -500,7 +528,12 @@ impl Look {
             None => {
                 let rows = merged_content(name, &shown, path, from.as_ref());
                 let (name, path, shown) = (name.clone(), path.clone(), shown.without_counts());
-                Box::new(ContentPages { reader, name, path, rows, from, at, shown, arrived, patience })
+                let remote = arrived.map(|arrived| {
+                    let mut listed = arrived.empty_list();
+                    arrived.list(&mut listed, &values, &context, &shown);
+                    RemoteCells { arrived, first_context: context, listed, has_pages: false }
+                });
+                Box::new(ContentPages { reader, name, path, rows, from, at, shown, remote, patience })
             }
         };
         (LiveCells::new(values), pages)
@@ -545,8 +578,17 @@ struct ContentPages {
     /// The state of this server when the heads were read, and their writes.
     at: Beginning,
     shown: Shown,
-    arrived: Option<Arrived>,
+    remote: Option<RemoteCells>,
     patience: Duration,
+}
+
+/// What the pages have shown of other datacenters' writes.
+struct RemoteCells {
+    arrived: Arrived,
+    /// The context that applies until a page is read.
+    first_context: CausalContext,
+    listed: ListedCells,
+    has_pages: bool,
 }
 
 impl CellPages for ContentPages {
@@ -559,12 +601,16 @@ impl CellPages for ContentPages {
                     return Ok(Vec::new());
                 }
                 let mut cells = Vec::with_capacity(rows.len());
-                for row in rows {
-                    cells.push(rows::cell(&ObjectRow::read(row)?)?);
+                for row in self.reader.decode(&rows::partition(&self.name), rows, effort).await? {
+                    cells.push(rows::cell(&row)?);
                 }
                 // Count after filtering, because a skip can reread rows that were already counted.
                 cells.retain(|cell| is_in_part(cell, &self.path, self.from.as_ref()));
                 cells.iter().for_each(|cell| self.shown.count(cell.dot));
+                if let Some(remote) = &mut self.remote {
+                    remote.arrived.list(&mut remote.listed, &cells, &remote.first_context, &self.shown);
+                    remote.has_pages = true;
+                }
                 if !cells.is_empty() {
                     return Ok(LiveCells::new(cells).all().to_vec());
                 }
@@ -582,8 +628,10 @@ impl CellPages for ContentPages {
         // The content was read after the heads, so no head is fresh.
         let judged = self.shown.judge(&self.at, Some(&self.shown), self.reader.bounds);
         let mut context = self.shown.context(&judged);
-        if let Some(arrived) = &self.arrived {
-            context = arrived.limit(&context, &self.shown);
+        match &self.remote {
+            Some(remote) if !remote.has_pages => context = remote.first_context.clone(),
+            Some(remote) => context = remote.arrived.limit(&context, &self.shown).with_listed(remote.listed.clone()),
+            None => {}
         }
         self.reader.known.learn(&self.name, &context);
         context

@@ -21,6 +21,7 @@ use super::record_checks::Checks;
 use super::requests::repeated;
 use super::rows;
 use super::sections::SERVERS;
+use crate::store::records::is_dumped;
 use crate::store::{Records, SharedRecords, StoreFuture};
 use crate::support::receipt::{Cause, StoreError};
 use crate::support::sorting::CollectTree;
@@ -228,7 +229,6 @@ impl RecordKeeper {
 
     /// Writes a record, or removes it.
     pub(super) async fn put(&self, name: &Bytes, value: Option<Bytes>, since: Option<u64>) -> Result<u64, StoreError> {
-        let (key, stored) = (cut(name, NAME_BYTES_KEPT), value.as_ref().map(|value| spelled(name, value)));
         self.require_all_datacenters().await?;
         if self.known().source == Source::LocalCopy {
             self.reload_from_cluster().await?;
@@ -238,13 +238,10 @@ impl RecordKeeper {
             let (version, asked) = (since + 1, Instant::now());
             let before = match &*self.known() {
                 known if known.visible_version() > visible => return Err(StoreError::Overtaken),
-                Known { version, records: Some(records), .. } if *version == since => {
-                    Some(records.get(name).map(|value| spelled(name, value)))
-                }
+                Known { version, records: Some(records), .. } if *version == since => Some(records.clone()),
                 _ => None,
             };
-            let is_as_before = |value: Option<&Bytes>| before.as_ref().is_some_and(|before| before.as_ref() == value);
-            let is_written = self.put_since(since, &key, stored.as_ref(), is_as_before).await?;
+            let is_written = self.put_since(since, name, value.as_ref(), before.as_ref()).await?;
             let mut known = self.known();
             if is_written && known.version == since {
                 known.take_in(name, value);
@@ -254,6 +251,7 @@ impl RecordKeeper {
             self.notice(version);
             return if is_written { Ok(visible + 1) } else { Err(StoreError::Overtaken) };
         }
+        let (key, stored) = (cut(name, NAME_BYTES_KEPT), value.as_ref().map(|value| spelled(name, value)));
         for _ in 0..ATTEMPTS_MAX {
             let version = self.database.records_version().await.map_err(|error| error.told(true))?;
             let written = self.database.put_record(version, version, &key, stored.as_ref()).await;
@@ -274,27 +272,30 @@ impl RecordKeeper {
     /// Writes a record if the records have the version `since`, and raises it. Returns `false` only if the records have
     /// nothing of the change, and never will.
     ///
-    /// Transactions and serial reads that compete for long time out. Then the records tell the outcome, unless others have
-    /// given this one a third value.
+    /// Transactions and serial reads that compete for long time out. Then the records tell the outcome, unless others may
+    /// have changed this record again. `before` has the records of the version `since`.
     async fn put_since(
         &self,
         since: u64,
-        key: &Bytes,
+        name: &Bytes,
         value: Option<&Bytes>,
-        is_as_before: impl Fn(Option<&Bytes>) -> bool,
+        before: Option<&BTreeMap<Bytes, Bytes>>,
     ) -> Result<bool, StoreError> {
-        let version = since + 1;
+        let (version, key, encoded) = (since + 1, cut(name, NAME_BYTES_KEPT), value.map(|value| spelled(name, value)));
         for sent in 0..SENDS_MAX {
-            match self.database.put_record(since, version, key, value).await {
+            match self.database.put_record(since, version, &key, encoded.as_ref()).await {
                 Ok(is_written) if is_written || sent == 0 => return Ok(is_written),
                 Err(DatabaseError::Refused { reason }) => return Err(StoreError::failed(reason)),
                 // This attempt or an earlier one has an unknown outcome.
                 _ => {}
             }
-            let (found, records) =
-                repeated(KNOWN_FOR, || self.database.records()).await.map_err(|error| error.told(false))?;
-            let stored = records.iter().find(|(name, _)| name == key).map(|(_, value)| value);
-            if found == version || (found > version && (stored == value || is_as_before(stored))) {
+            let read = repeated(KNOWN_FOR, || self.database.records()).await.map_err(|error| error.told(false))?;
+            let Records { version: found, records } = decode(read)?;
+            let after: BTreeMap<_, _> = records.into_iter().collect_tree();
+            let stored = after.get(name);
+            // Each version changes one record. This change and its replacement would account for two versions.
+            let is_absent = |before| found - since < 2 + count_other_changes(name, before, &after);
+            if found == version || (found > version && (stored == value || before.is_some_and(is_absent))) {
                 return Ok(stored == value);
             }
             // Either a later change may have replaced this one, or it may still be on its way.
@@ -364,6 +365,12 @@ async fn follow_version(keeper: &Weak<RecordKeeper>, checks: &Checks) {
             Err(error) => tracing::debug!(%error, "cannot tell whether bucket types have changed"),
         }
     }
+}
+
+/// The number of shared records that differ between two versions, apart from one record.
+fn count_other_changes(except: &Bytes, before: &BTreeMap<Bytes, Bytes>, after: &BTreeMap<Bytes, Bytes>) -> u64 {
+    let names = before.keys().chain(after.keys().filter(|name| !before.contains_key(*name)));
+    names.filter(|&name| name != except && is_dumped(name) && before.get(name) != after.get(name)).count() as u64
 }
 
 fn spelled(name: &Bytes, value: &Bytes) -> Bytes {

@@ -163,6 +163,15 @@ impl Requests {
         written.into_iter().collect::<Result<(), _>>().map_err(|error| in_doubt(error, is_begun))
     }
 
+    /// Reads a stream and discards its rows, so that read repair copies them to the replicas that `effort` selects.
+    pub(super) async fn repair(&self, mut stream: Stream, effort: Effort) -> Result<(), StoreError> {
+        while !stream.is_ended {
+            stream.go_on(self, effort).await?;
+            stream.rows.clear();
+        }
+        Ok(())
+    }
+
     /// All rows of a stream.
     pub(super) async fn rows(&self, mut stream: Stream, effort: Effort) -> Result<Vec<Row>, StoreError> {
         while !stream.is_ended {

@@ -2,9 +2,9 @@
 //!
 //! | section | place | value | record |
 //! |---|---|---|---|
-//! | 0, heads | `00` | how many rows the write put, what its server knew, and its ticket | |
+//! | 0, heads | `00` | how many rows the write put, what its server knew, and its ticket | a [mark](super::marked_presence) |
 //! | 1, siblings | a time | the value, if it is small | metadata, and what the put replaced |
-//! | 2, content | path and element | the payload | |
+//! | 2, content | path and element | the payload | a mark, in presence rows |
 //! | 3, chunks | the time of the sibling, and a number | a piece of its value | |
 //!
 //! Reads always include both columns. A read repairs only the columns that it reads. After a read of one column, a
@@ -234,6 +234,8 @@ pub(super) struct ObjectRow {
     pub(super) time: Time,
     pub(super) value: Bytes,
     record: Option<Bytes>,
+    /// See [`marked_presence`](super::marked_presence). A later write of the row ends the mark.
+    pub(super) is_marked: bool,
 }
 
 impl ObjectRow {
@@ -243,7 +245,33 @@ impl ObjectRow {
         let (section, actor, place) = (*section, ActorId(actor.cast_unsigned()), place.clone());
         let [value, record] = row.columns;
         let Column { value, time } = value.ok_or(damaged)?;
-        Ok(Self { section, actor, place, time, value, record: record.map(|record| record.value) })
+        let is_marked = section != SIBLINGS && record.as_ref().is_some_and(|mark| mark.time >= time);
+        Ok(Self { section, actor, place, time, value, record: record.map(|record| record.value), is_marked })
+    }
+
+    pub(super) fn key(&self) -> RowKey {
+        row_at(self.section, self.actor, self.place.clone())
+    }
+
+    /// For a head or a presence row, its actor's content in that object or field.
+    pub(super) fn rows_inside(&self) -> Slice {
+        match self.place.split_last() {
+            Some((_element, path)) if self.section == CONTENT => rows_within(self.actor, path.to_vec()),
+            _ => content_of(self.actor),
+        }
+    }
+
+    /// Marks a head or a presence row. The value is repeated, because a replica may lack it.
+    pub(super) fn mark(&self) -> Change {
+        put(self.key(), [Some(self.value.clone()), Some(Bytes::from_static(&[1]))], self.time)
+    }
+
+    /// Deletes this version of a row of content, with its spacers.
+    pub(super) fn deletion(&self) -> Vec<Change> {
+        if self.value.len() < milestones::SPACING_BYTES {
+            return vec![milestones::delete_row(self.key(), self.time)];
+        }
+        milestones::delete_rows(rows_within(self.actor, self.place.to_vec()), self.time)
     }
 
     pub(super) fn dot(&self) -> Dot {
@@ -345,6 +373,13 @@ impl StoredSibling {
 
     pub(super) fn is_chunked(&self) -> bool {
         self.value_bytes > VALUE_BYTES_MAX
+    }
+
+    /// Deletes this sibling and its chunks.
+    pub(super) fn deletion(&self) -> impl Iterator<Item = Change> {
+        let row = Slice::of(row_at(SIBLINGS, self.dot.actor, self.place.clone()));
+        let chunks = self.is_chunked().then(|| chunk_rows(self.dot));
+        [row].into_iter().chain(chunks).map(|rows| Change::Delete { rows, time: self.dot.time })
     }
 
     /// Adds the value from its chunks.

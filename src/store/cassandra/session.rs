@@ -272,20 +272,22 @@ impl CassandraSession {
         })
     }
 
-    pub(super) async fn read_slot(
+    pub(super) async fn read_slots(
         &self,
         statement: &PreparedStatement,
-        datacenter: &str,
-        number: u32,
-    ) -> Result<Option<Slot>, DatabaseError> {
-        let found = self.ask(statement, (datacenter, number.cast_signed())).await?;
-        let slot = found.maybe_first_row::<(i64, Option<Bytes>, i64, i64)>().map_err(strange)?;
-        Ok(slot.map(|(actor, holder, version, bound)| Slot {
-            actor: ActorId(actor.cast_unsigned()),
-            holder: holder.and_then(|holder| holder[..].try_into().ok()).map(u128::from_be_bytes),
-            version: version.cast_unsigned(),
-            bound: Time(bound.cast_unsigned()),
-        }))
+        values: impl SerializeRow,
+    ) -> Result<Vec<Slot>, DatabaseError> {
+        let (found, mut slots) = (self.ask(statement, values).await?, Vec::new());
+        for row in found.rows::<(i64, Option<Bytes>, i64, i64)>().map_err(strange)? {
+            let (actor, holder, version, bound) = row.map_err(strange)?;
+            slots.push(Slot {
+                actor: ActorId(actor.cast_unsigned()),
+                holder: holder.and_then(|holder| holder[..].try_into().ok()).map(u128::from_be_bytes),
+                version: version.cast_unsigned(),
+                bound: Time(bound.cast_unsigned()),
+            });
+        }
+        Ok(slots)
     }
 
     pub(super) async fn read_records(
@@ -555,7 +557,9 @@ impl Database for CassandraSession {
     }
 
     fn slot(&self, number: u32) -> Answer<'_, Option<Slot>> {
-        Box::pin(self.read_slot(&self.decisions.read_slot, &self.datacenter, number))
+        Box::pin(async move {
+            Ok(self.read_slots(&self.decisions.read_slot, (&self.datacenter, number.cast_signed())).await?.pop())
+        })
     }
 
     fn put_slot<'a>(&'a self, number: u32, since: Option<u64>, slot: &'a Slot) -> Answer<'a, bool> {

@@ -17,6 +17,9 @@ use super::statements::Value;
 use crate::support::join::try_join_all;
 use crate::support::sorting::DynSort;
 
+/// Guardrails can limit the number of partitions that one statement reads.
+const SLOTS_PER_STATEMENT: i32 = 16;
+
 /// The number of replicas in each datacenter. The driver refreshes this after each schema change, and once a minute.
 fn replication<'a>(state: &'a ClusterState, keyspace: &str) -> Option<&'a HashMap<String, usize>> {
     match &state.get_keyspace(keyspace)?.strategy {
@@ -71,6 +74,13 @@ impl Topology for CassandraSession {
                 Replicas::EachQuorum => self.each_quorum,
                 Replicas::AllLocal => self.all_local(&query.partition).await?,
             };
+            if level == Level::Three {
+                // A failed probe does not prove that Cassandra has stopped asking the remote replicas.
+                match self.read_at(query.clone(), Level::All, timeout).await {
+                    Err(DatabaseError::Unavailable { had: 3, .. }) => {}
+                    result => return result,
+                }
+            }
             self.read_at(query, level, timeout).await
         })
     }
@@ -82,13 +92,15 @@ impl Topology for CassandraSession {
                 Some(Replicas::EachQuorum) => self.each_quorum,
                 Some(Replicas::AllLocal) => Level::All,
             };
-            let (statement, mut slots) = (at_level(&self.decisions.read_slot, level), Vec::new());
+            let (statement, mut slots) = (at_level(&self.decisions.read_slots, level), Vec::new());
             // Servers create slots in order, so there are no gaps. Growing batches keep the round trips few.
-            let mut end = 0_u32;
+            let mut end = 0;
             while slots.len() == end as usize {
-                let numbers = end..(end * 4).max(4);
-                end = numbers.end;
-                let reads: Vec<_> = numbers.map(|number| self.read_slot(&statement, datacenter, number)).collect();
+                let numbers: Vec<i32> = (end..(end * 4).max(SLOTS_PER_STATEMENT)).collect();
+                end += numbers.len() as i32;
+                let groups = numbers.chunks(SLOTS_PER_STATEMENT as usize);
+                let reads: Vec<_> =
+                    groups.map(|group| self.read_slots(&statement, (datacenter, group.to_vec()))).collect();
                 slots.extend(try_join_all(reads).await?.into_iter().flatten());
             }
             Ok(slots)

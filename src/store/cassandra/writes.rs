@@ -13,12 +13,12 @@ use super::change_log::SharedLog;
 use super::cleaner::Cleaner;
 use super::clock::later;
 use super::database::{Change, Consistency, Mutation, Part, Partition};
-use super::datacenters::OPTIONAL_READ_TIME;
 use super::entries::{self, Dated, EntryChanges};
 use super::idempotency::doubts::Doubts;
+use super::listed_removals::ListedRemovals;
 use super::milestones;
 use super::names::Names;
-use super::precautions::Precaution;
+use super::precautions::{Precaution, Precautions};
 use super::reads::{Found, Reader, is_living};
 use super::recovery::unfinished::Unfinished;
 use super::replaced_chunks::ReplacedChunks;
@@ -85,6 +85,42 @@ struct Steps {
     entries: EntryChanges,
 }
 
+/// The state that the steps of one write share.
+struct Write {
+    name: ObjectName,
+    delta: Delta,
+    feeds: InFeeds,
+    /// Whether a feed or the journal lists the write. Their readers look at the object only once.
+    is_followed: bool,
+    /// Whether the object is known to have a name.
+    is_shown: bool,
+    has_key: bool,
+    effort: Effort,
+    /// The effort for names and index entries. They always need a quorum, because reads of the object do not repair them.
+    elsewhere: Effort,
+}
+
+/// A step that changes other partitions than the object's.
+#[derive(Clone, Copy)]
+enum SideStep {
+    Name,
+    NewEntries,
+    OldEntries,
+}
+
+/// The steps before and after the object is written. Only tests omit a precaution, to show that the order matters.
+fn side_steps(precautions: Precautions) -> [&'static [SideStep]; 2] {
+    use SideStep::{Name, NewEntries, OldEntries};
+    match [Precaution::NamesFirst, Precaution::EntriesFirst, Precaution::OldEntriesLast]
+        .map(|it| precautions.include(it))
+    {
+        [true, true, true] => [&[Name, NewEntries], &[OldEntries]],
+        [false, _, _] => [&[NewEntries], &[Name, OldEntries]],
+        [_, false, _] => [&[Name], &[NewEntries, OldEntries]],
+        [_, _, false] => [&[Name, NewEntries, OldEntries], &[]],
+    }
+}
+
 /// Everything outside of the object that a failed write may have written.
 struct Traces {
     dot: Dot,
@@ -135,136 +171,153 @@ impl Writer {
         delta: Delta,
         proof: Option<Change>,
         found: Found,
-        (consistency, time_to_write): (Consistency, Duration),
+        limits: (Consistency, Duration),
     ) -> Result<(), StoreError> {
         let reader = &self.reader;
-        let takes = |precaution| reader.bounds.precautions.include(precaution);
         if !reader.leases.covers(delta.dot) {
             return Err(StoreError::NotGranted);
         }
         let _running = self.unfinished.running.token();
         reader.flights.send(delta.dot.time);
-        let time_to_write = if takes(Precaution::Deadline) { time_to_write } else { Duration::MAX };
-        let deadline = later(delta.dot.time, time_to_write);
-        let feeds = self.changes.covers(&name.bucket);
-        // Readers of a feed or of the journal look at the object only once.
-        let is_followed = feeds.any() || reader.datacenters.is_some();
-        let consistency = if is_followed { consistency.max(Consistency::Quorum) } else { consistency };
-        let effort = Effort { consistency, read_from: None, deadline, is_listing: false };
-        // Names and index entries are in other partitions. A quorum is always necessary there, because reads of the
-        // object do not repair them.
-        let elsewhere = Effort { consistency: consistency.max(Consistency::Quorum), ..effort };
 
-        // A write from another datacenter may have overtaken its name.
-        let is_named = |cell: &Cell| found.arrived.as_ref().is_none_or(|arrived| arrived.is_caught_up(cell.dot));
-        let is_shown = found.cells.iter().any(|cell| is_living(cell) && is_named(cell));
-        let siblings = self.siblings_before(&name, &delta, found, effort).await?;
+        let write = self.describe(name, delta, &found, proof.is_some(), limits);
+        let Write { name, delta, .. } = &write;
+        let (siblings, listed) = self.read_removed(&write, found).await?;
         let has_head = delta.puts.iter().any(|cell| cell.key.is_root_presence());
         let ticket = has_head.then(|| reader.progress.begin(&reader.leases)).transpose()?;
         let Steps { mut object, mut entries } =
-            self.steps(&name, &delta, &siblings, ticket.as_ref().map(|it| it.dot))?;
-        if feeds.any() {
-            // Other datacenters' feeds depend on the journal, so even a write that fails must have its journal entry.
-            let in_feeds = self.changes.append(&name, feeds, delta.dot.time, elsewhere);
-            Box::pin(try_join(in_feeds, self.journal(&name, delta.dot.time, elsewhere))).await?;
-        }
-        let has_key = proof.is_some();
+            self.steps(name, delta, &siblings, listed, ticket.as_ref().map(|it| it.dot))?;
         object.changes.extend(proof);
-        let (own_place, replaced) = (object.own_place.take(), std::mem::take(&mut object.later));
-        let traces = Traces::of(&name, &delta, &object, std::mem::take(&mut entries.touched), is_shown);
-        // This says whether a step has written something.
-        let mut prepared = Ok(false);
-        if takes(Precaution::NamesFirst) {
-            prepared = self.name(&name, &delta, is_shown, elsewhere).await;
-        }
-        if let (true, Ok(is_begun)) = (takes(Precaution::EntriesFirst), prepared.clone()) {
-            let added = reader.requests.write_all(&entries.added, elsewhere).await;
-            prepared = added.map(|()| is_begun || !entries.added.is_empty()).map_err(|error| in_doubt(error, is_begun));
-        }
-        let undone_after = if takes(Precaution::LateUndoing) { self.settling_time() } else { Duration::ZERO };
-        let is_begun = match prepared {
-            Ok(is_begun) => is_begun,
-            Err(error) => {
-                self.tidy_up(name.detached(), traces, undone_after);
-                return Err(error);
-            }
-        };
-        if !takes(Precaution::OldEntriesLast) {
-            reader.requests.write_all(&entries.removed, elsewhere).await?;
-        }
-        let writing = self.write_object(&name, object, is_begun, effort);
-        let (written, journaled) = join(writing, self.journal(&name, delta.dot.time, elsewhere)).await;
-        let is_in_time = reader.requests.clock.wall() <= deadline;
-        let is_held = reader.leases.is_held(delta.dot.actor);
-        if let (Ok(()), Some(place)) = (&written, own_place) {
-            self.places.put(&name, place);
-        }
-        if has_key && written.as_ref().is_err_and(|error| !error.is_certain()) {
-            self.doubts.note(&name, &delta);
-        }
-        drop((flight, ticket));
-        if written.is_ok() && !replaced.is_empty() {
-            let deletion = Mutation { partition: rows::partition(&name), changes: replaced };
-            self.replaced_chunks.delete_later(reader.clone(), deletion);
+        let traces = Traces::of(name, delta, &object, std::mem::take(&mut entries.touched), write.is_shown);
+        if write.feeds.any() {
+            // Other datacenters' feeds depend on the journal, so even a write that fails must have its journal entry.
+            let in_feeds = self.changes.append(name, write.feeds, delta.dot.time, write.elsewhere);
+            Box::pin(try_join(in_feeds, self.journal(name, delta.dot.time, write.elsewhere))).await?;
         }
 
-        let acknowledged = match written {
-            Ok(()) if is_in_time && is_held && journaled.is_ok() => Ok(()),
-            Ok(()) => Err(StoreError::Unanswered { wanted: 1, had: 0 }),
-            failed => failed,
+        let [before, after] = side_steps(reader.bounds.precautions);
+        let committed = match self.run_side_steps(before, &write, &entries, false).await {
+            Ok(is_begun) => self.commit(&write, object, is_begun).await,
+            Err(error) => Err(error),
         };
-        if let Err(error) = acknowledged {
-            if !error.is_certain() {
-                reader.requests.counters.writes_unknown.count();
-                if is_followed {
-                    self.append_again(feeds, name.detached(), delta.dot.time);
-                }
-            }
-            self.tidy_up(name.detached(), traces, undone_after);
+        drop((flight, ticket));
+        if let Err(error) = committed {
+            self.tidy_up(name.detached(), traces);
             return Err(error);
         }
-        if !takes(Precaution::NamesFirst) {
-            self.name(&name, &delta, is_shown, elsewhere).await?;
-        }
-        if !takes(Precaution::EntriesFirst) {
-            reader.requests.write_all(&entries.added, elsewhere).await?;
-        }
+
         if delta.puts.is_empty() {
-            self.cleaner.take(&name);
+            self.cleaner.take(name);
         }
-        let removed = self.remove_rows(&name, &entries.removed, elsewhere).await;
-        if removed.is_err() {
+        let cleaned = self.run_side_steps(after, &write, &entries, true).await;
+        if cleaned.is_err() {
             self.try_on(name.detached(), delta.dot.time, entries.removed);
         }
-        removed.map_err(|error| in_doubt(error, true))
+        cleaned.map(drop)
     }
 
-    /// The siblings whose index entries and chunks a delta may have to remove.
-    async fn siblings_before(
+    fn describe(
         &self,
-        name: &ObjectName,
-        delta: &Delta,
+        name: ObjectName,
+        delta: Delta,
+        found: &Found,
+        has_key: bool,
+        (consistency, time_to_write): (Consistency, Duration),
+    ) -> Write {
+        let has_deadline = self.reader.bounds.precautions.include(Precaution::Deadline);
+        let deadline = later(delta.dot.time, if has_deadline { time_to_write } else { Duration::MAX });
+        let feeds = self.changes.covers(&name.bucket);
+        let is_followed = feeds.any() || self.reader.datacenters.is_some();
+        let elsewhere =
+            Effort { consistency: consistency.max(Consistency::Quorum), read_from: None, deadline, is_listing: false };
+        let effort = if is_followed { elsewhere } else { Effort { consistency, ..elsewhere } };
+        // A write from another datacenter may have overtaken its name.
+        let is_named = |cell: &Cell| found.arrived.as_ref().is_none_or(|arrived| arrived.is_caught_up(cell.dot));
+        let is_shown = found.cells.iter().any(|cell| is_living(cell) && is_named(cell));
+        Write { name, delta, feeds, is_followed, is_shown, has_key, effort, elsewhere }
+    }
+
+    /// Returns the siblings whose index entries and chunks the write may have to remove, and the removals of the cells
+    /// that its context lists.
+    async fn read_removed(
+        &self,
+        Write { name, delta, effort, .. }: &Write,
         found: Found,
-        effort: Effort,
-    ) -> Result<Vec<StoredSibling>, StoreError> {
-        let mut floors = delta.floors.iter().filter(|floor| floor.target == FloorTarget::Siblings);
-        if let Some((datacenters, arrived)) = self.reader.datacenters.as_ref().zip(found.arrived)
-            && floors.any(|floor| !arrived.includes(&floor.context))
-        {
-            let time_max = OPTIONAL_READ_TIME.min(self.reader.requests.time_left(effort) / 2);
-            if let Ok(effort) = datacenters.everywhere(effort, time_max)
-                && let Ok(siblings) = Box::pin(self.reader.stored_siblings(name, effort)).await
-            {
-                return Ok(siblings);
-            }
-            // The delta may replace values that have not arrived. A sweep will remove their index entries.
+    ) -> Result<(Vec<StoredSibling>, Vec<Change>), StoreError> {
+        let siblings = match found.siblings {
+            Some(siblings) => siblings,
+            None if touches_siblings(delta) => self.reader.stored_siblings(name, *effort).await?,
+            None => Vec::new(),
+        };
+        if !ListedRemovals::are_needed_for(delta) {
+            return Ok((siblings, Vec::new()));
+        }
+        let listed = Box::pin(ListedRemovals::find(&self.reader, name, delta, &siblings, *effort)).await?;
+        if listed.needs_sweep {
             self.unfinished.abandon(delta.dot.time);
         }
-        match found.siblings {
-            Some(siblings) => Ok(siblings),
-            None if touches_siblings(delta) => self.reader.stored_siblings(name, effort).await,
-            None => Ok(Vec::new()),
+        Ok((siblings, listed.changes))
+    }
+
+    /// `is_begun` and the result say whether a step has changed what clients can see.
+    async fn run_side_steps(
+        &self,
+        steps: &[SideStep],
+        write: &Write,
+        EntryChanges { added, removed, .. }: &EntryChanges,
+        mut is_begun: bool,
+    ) -> Result<bool, StoreError> {
+        let (name, effort) = (&write.name, write.elsewhere);
+        for step in steps {
+            let has_changed = match step {
+                SideStep::Name => self.name(name, &write.delta, write.is_shown, effort).await,
+                SideStep::NewEntries => self.reader.requests.write_all(added, effort).await.map(|()| !added.is_empty()),
+                SideStep::OldEntries => self.remove_rows(name, removed, effort).await.map(|()| !removed.is_empty()),
+            };
+            is_begun |= has_changed.map_err(|error| in_doubt(error, is_begun))?;
         }
+        Ok(is_begun)
+    }
+
+    /// Writes the object and its journal entry. Succeeds only if the write may be acknowledged.
+    async fn commit(
+        self: &Arc<Self>,
+        write: &Write,
+        mut object: ObjectChanges,
+        is_begun: bool,
+    ) -> Result<(), StoreError> {
+        let (reader, Write { name, delta, .. }) = (&self.reader, write);
+        let (own_place, replaced) = (object.own_place.take(), std::mem::take(&mut object.later));
+        let writing = self.write_object(name, object, is_begun, write.effort);
+        let (written, journaled) = join(writing, self.journal(name, delta.dot.time, write.elsewhere)).await;
+        let error = match written {
+            Ok(()) => {
+                if let Some(place) = own_place {
+                    self.places.put(name, place);
+                }
+                if !replaced.is_empty() {
+                    let deletion = Mutation { partition: rows::partition(name), changes: replaced };
+                    self.replaced_chunks.delete_later(reader.clone(), deletion);
+                }
+                let is_in_time = reader.requests.clock.wall() <= write.effort.deadline;
+                if is_in_time && reader.leases.is_held(delta.dot.actor) && journaled.is_ok() {
+                    return Ok(());
+                }
+                StoreError::Unanswered { wanted: 1, had: 0 }
+            }
+            Err(error) if error.is_certain() => return Err(error),
+            Err(error) => {
+                if write.has_key {
+                    self.doubts.note(name, delta);
+                }
+                error
+            }
+        };
+        reader.requests.counters.writes_unknown.count();
+        if write.is_followed {
+            self.append_again(write.feeds, name.detached(), delta.dot.time);
+        }
+        Err(error)
     }
 
     /// Tells the other datacenters about a write, if they accept writes independently.
@@ -300,6 +353,7 @@ impl Writer {
         name: &ObjectName,
         delta: &Delta,
         siblings: &[StoredSibling],
+        listed_removals: Vec<Change>,
         ticket: Option<Dot>,
     ) -> Result<Steps, StoreError> {
         let reader = &self.reader;
@@ -313,6 +367,7 @@ impl Writer {
         let known = &reader.known.of(name);
         let around = Surroundings { siblings, has_all_siblings, own_place, known, ticket, latest };
         let mut object = rows::object_changes(delta, &around);
+        object.changes.extend(listed_removals);
         if self.replaced_chunks.is_full() {
             object.changes.append(&mut object.later);
         }
@@ -342,8 +397,8 @@ impl Writer {
         self.reader.requests.write(&of(object.changes), effort).await.map_err(|error| in_doubt(error, is_begun))
     }
 
-    /// Removes the traces of a failed write after `delay`, as far as no value needs them.
-    fn tidy_up(self: &Arc<Self>, name: ObjectName, traces: Traces, delay: Duration) {
+    /// Removes the traces of a failed write once it has settled, as far as no value needs them.
+    fn tidy_up(self: &Arc<Self>, name: ObjectName, traces: Traces) {
         if !traces.is_named && traces.entries.is_empty() && traces.chunks.is_none() {
             return;
         }
@@ -353,7 +408,8 @@ impl Writer {
         let Some(tidying) = self.begin_tidying(traces.dot.time) else { return };
         let writer = self.clone();
         task::spawn("the cleanup after a failed write", async move {
-            sleep(delay).await;
+            let is_late = writer.reader.bounds.precautions.include(Precaution::LateUndoing);
+            sleep(if is_late { writer.settling_time() } else { Duration::ZERO }).await;
             writer.keep_trying(traces.dot.time, |effort| writer.remove_traces(&name, &traces, effort)).await;
             drop(tidying);
         });

@@ -30,6 +30,10 @@ pub(crate) enum Cause {
     NotClaimed,
     /// A stored map is too large to be compared with its replacement.
     MapTooLarge,
+    /// A context does not identify all cells that its client was shown, so a remove would miss some.
+    IncompleteContext,
+    /// The outcome of a change to users or grants is unknown.
+    ChangeInDoubt,
 }
 
 /// The quorums of Riak's requests.
@@ -77,6 +81,11 @@ const NOT_CLAIMED: &str =
 const MAP_TOO_LARGE: &str = "nothing was written, because the stored map is too large to be replaced: change it \
     with updates, or delete it first";
 
+const INCOMPLETE_CONTEXT: &str = "nothing was written, because the context is from a datacenter that had not caught up \
+    with this object, and does not identify all the data to remove: read again later, or send no context";
+const CHANGE_IN_DOUBT: &str = "the change may or may not have been applied, because the database did not respond in \
+    time: check the current settings before you repeat it";
+
 impl Cause {
     pub(super) fn decode(reason: &str) -> Option<Self> {
         match reason {
@@ -89,6 +98,8 @@ impl Cause {
             DATACENTER_UNREACHABLE => return Some(Self::DatacenterUnreachable),
             NOT_CLAIMED => return Some(Self::NotClaimed),
             MAP_TOO_LARGE => return Some(Self::MapTooLarge),
+            INCOMPLETE_CONTEXT => return Some(Self::IncompleteContext),
+            CHANGE_IN_DOUBT => return Some(Self::ChangeInDoubt),
             _ => {}
         }
         if let Some(rest) = reason.strip_prefix(LONG_NAMES[0]) {
@@ -115,12 +126,14 @@ impl Cause {
             Self::DatacenterUnreachable => DATACENTER_UNREACHABLE.to_owned(),
             Self::NotClaimed => NOT_CLAIMED.to_owned(),
             Self::MapTooLarge => MAP_TOO_LARGE.to_owned(),
+            Self::IncompleteContext => INCOMPLETE_CONTEXT.to_owned(),
+            Self::ChangeInDoubt => CHANGE_IN_DOUBT.to_owned(),
         }
     }
 
     /// Whether it is certain that nothing was written because of it.
     pub(super) fn is_certain(self) -> bool {
-        !matches!(self, Self::Shortfall { quorum: QuorumName::W | QuorumName::Dw, .. })
+        !matches!(self, Self::Shortfall { quorum: QuorumName::W | QuorumName::Dw, .. } | Self::ChangeInDoubt)
     }
 
     pub(super) fn severity(self) -> Severity {
@@ -129,6 +142,8 @@ impl Cause {
             | Self::Standby
             | Self::Replaced
             | Self::DatacenterUnreachable
+            | Self::IncompleteContext
+            | Self::ChangeInDoubt
             | Self::NotClaimed => Severity::Known,
             Self::LongNames { .. } | Self::NoMemory | Self::TooManyKeys | Self::MapTooLarge => Severity::Limit,
             Self::KeyReused | Self::KeyInDoubt => Severity::None,

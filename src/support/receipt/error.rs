@@ -187,6 +187,8 @@ mod tests {
             Cause::DatacenterUnreachable,
             Cause::NotClaimed,
             Cause::MapTooLarge,
+            Cause::IncompleteContext,
+            Cause::ChangeInDoubt,
         ];
         for cause in shortfalls.into_iter().chain(others) {
             let error = cause.error();

@@ -1,15 +1,18 @@
 //! The journal lists which objects were written, when, and in which datacenter. Each shard has one partition per minute.
+//! Readers divide a shard's entries into *lanes*, so that several servers can share the shard.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use quick_cache::sync::Cache;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use super::removals;
 use crate::domain::dot::Time;
 use crate::domain::feed::{encode_bucket, take_bucket};
+use crate::domain::idempotency::KeyId;
 use crate::domain::key::ObjectName;
 use crate::store::cassandra::change_rows::{between, minute_of, number_of, start_of};
 use crate::store::cassandra::clock::later;
@@ -20,7 +23,14 @@ use crate::store::cassandra::sections::DATACENTERS;
 use crate::support::receipt::StoreError;
 
 const SHARDS: u64 = 8;
-const PAGE_ROWS: usize = 256;
+const LANES_PER_SHARD: usize = 8;
+pub(super) const LANES: usize = SHARDS as usize * LANES_PER_SHARD;
+const PAGE_ROWS: usize = 4_096;
+const WRITTEN_TOGETHER: usize = 256;
+/// Follows the hour in the entry of an idempotency key. No removal has these bytes there, so release 0.4.0 skips the entry.
+const KEY_TAG: [u8; 2] = [1, 0xff];
+/// Ends the place of a deferred entry.
+const DEFERRED: &[u8] = &[1];
 /// An entry also stands for its server's further writes to the object within this time.
 pub(super) const ENTRY_SPAN: Duration = Duration::from_secs(1);
 /// Entries of this age are deleted even if a datacenter has not read them.
@@ -28,6 +38,59 @@ pub(super) const RETENTION: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Shard(pub(super) u64);
+
+pub(super) type Lanes = Range<usize>;
+
+impl Shard {
+    fn of(hash: u128) -> Self {
+        Self(hash as u64 % SHARDS)
+    }
+
+    pub(super) fn lanes(self) -> Lanes {
+        let first = (self.0 % SHARDS) as usize * LANES_PER_SHARD;
+        first..first + LANES_PER_SHARD
+    }
+
+    pub(super) fn lane_of(self, hash: u128) -> usize {
+        self.lanes().start + (hash >> 64) as usize % LANES_PER_SHARD
+    }
+}
+
+/// An entry that this datacenter must handle.
+pub(super) struct JournalEntry {
+    pub(super) time: Time,
+    /// Identifies the work.
+    pub(super) hash: u128,
+    pub(super) work: Work,
+    shard: Shard,
+    columns: [Option<Bytes>; 2],
+}
+
+pub(super) enum Work {
+    Object(ObjectName),
+    /// The removal of an index entry.
+    Removal(Mutation),
+    /// An attempt to use an idempotency key.
+    Key {
+        id: KeyId,
+        hour: i64,
+    },
+}
+
+impl Work {
+    fn decode(columns: [Option<Bytes>; 2]) -> Option<Self> {
+        let [name, details] = columns;
+        let Some(details) = details else {
+            let mut key = name?;
+            return Some(Self::Object(ObjectName { bucket: take_bucket(&mut key)?, key }));
+        };
+        let (hour, rest) = details.split_first_chunk()?;
+        match rest.strip_prefix(&KEY_TAG) {
+            Some(id) => Some(Self::Key { id: id.try_into().ok()?, hour: i64::from_be_bytes(*hour) }),
+            None => removals::decode(details.clone()).map(Self::Removal),
+        }
+    }
+}
 
 /// A hash of a datacenter's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,11 +106,12 @@ pub(super) fn shards() -> impl Iterator<Item = Shard> {
     (0..SHARDS).map(Shard)
 }
 
-pub(super) fn shard_of(name: &ObjectName) -> Shard {
-    Shard(hash_of(name) as u64 % SHARDS)
+pub(super) fn lane_of(name: &ObjectName) -> usize {
+    let hash = hash_of(name);
+    Shard::of(hash).lane_of(hash)
 }
 
-pub(super) fn hash_of(name: &ObjectName) -> u128 {
+fn hash_of(name: &ObjectName) -> u128 {
     xxh3_128(&encode(name))
 }
 
@@ -82,7 +146,8 @@ impl Journal {
         if self.appended.get(&hash).is_some_and(|last| (last..=later(last, ENTRY_SPAN)).contains(&time)) {
             return Ok(());
         }
-        self.write(name, time, vec![self.entry(time, hash, [Some(encode(name)), None])], effort).await?;
+        self.write(Shard::of(hash), time, vec![self.entry(time, hash, &[], [Some(encode(name)), None])], effort)
+            .await?;
         self.appended.insert(hash, time);
         Ok(())
     }
@@ -97,30 +162,53 @@ impl Journal {
         let (time, mut entries) = (self.requests.clock.wall(), Vec::new());
         for Mutation { partition, changes } in mutations.iter().filter(|it| it.partition.table == Table::Terms) {
             for removal in changes.iter().map(|change| removals::encode(partition, change)) {
-                entries.push(self.entry(time, xxh3_128(&removal), [Some(Bytes::new()), Some(removal)]));
+                entries.push(self.entry(time, xxh3_128(&removal), &[], [Some(Bytes::new()), Some(removal)]));
             }
         }
-        for together in entries.chunks(PAGE_ROWS) {
-            self.write(name, time, together.to_vec(), effort).await?;
+        for together in entries.chunks(WRITTEN_TOGETHER) {
+            self.write(Shard::of(hash_of(name)), time, together.to_vec(), effort).await?;
         }
         Ok(())
     }
 
-    fn entry(&self, time: Time, hash: u128, columns: [Option<Bytes>; 2]) -> Change {
-        let place = [&self.local.0.to_be_bytes()[..], &hash.to_be_bytes()].concat();
+    /// Records an attempt to use an idempotency key. `effort` must end within one write deadline after `time`.
+    pub(in crate::store::cassandra) async fn append_key(
+        &self,
+        id: &KeyId,
+        hour: i64,
+        time: Time,
+        effort: Effort,
+    ) -> Result<(), StoreError> {
+        let details = [&hour.to_be_bytes()[..], &KEY_TAG, id].concat();
+        let hash = xxh3_128(&details);
+        let entry = self.entry(time, hash, &[], [Some(Bytes::new()), Some(details.into())]);
+        self.write(Shard::of(hash), time, vec![entry], effort).await
+    }
+
+    /// Appends an entry again for this datacenter, at most `interval` from now, and returns its new time. Entries with
+    /// the same work get the same time, so they merge. `effort` must end within one write deadline from now.
+    pub(super) async fn defer(
+        &self,
+        entry: &JournalEntry,
+        interval: Duration,
+        effort: Effort,
+    ) -> Result<Time, StoreError> {
+        let interval_us = interval.as_micros() as u64;
+        let offset = entry.hash as u64 % interval_us;
+        let time = Time((self.requests.clock.wall().0 + offset).next_multiple_of(interval_us) - offset);
+        let deferred = self.entry(time, entry.hash, DEFERRED, entry.columns.clone());
+        self.write(entry.shard, time, vec![deferred], effort).await.map(|()| time)
+    }
+
+    fn entry(&self, time: Time, hash: u128, suffix: &[u8], columns: [Option<Bytes>; 2]) -> Change {
+        let place = [&self.local.0.to_be_bytes()[..], &hash.to_be_bytes(), suffix].concat();
         let row = vec![Part::Number(DATACENTERS), Part::Number(time.0.cast_signed()), Part::Blob(place.into())];
         Change::Put { row, columns, time }
     }
 
     /// A late write counts as failed, because the other datacenters may already have read past its time.
-    async fn write(
-        &self,
-        name: &ObjectName,
-        time: Time,
-        changes: Vec<Change>,
-        effort: Effort,
-    ) -> Result<(), StoreError> {
-        let partition = partition(shard_of(name), minute_of(time));
+    async fn write(&self, shard: Shard, time: Time, changes: Vec<Change>, effort: Effort) -> Result<(), StoreError> {
+        let partition = partition(shard, minute_of(time));
         self.requests.write(&Mutation { partition, changes }, effort).await?;
         if self.requests.clock.wall() > effort.deadline {
             return Err(StoreError::Unanswered { wanted: 1, had: 0 });
@@ -136,20 +224,16 @@ impl Journal {
         (Merged::new(vec![Stream::new(partition(shard, minute), rows, PAGE_ROWS)], number_of), end)
     }
 
-    /// The time and the object of an entry, unless this datacenter wrote it.
-    pub(super) fn remote_write(&self, row: &Row) -> Option<(Time, ObjectName)> {
-        let mut key = self.remote_column(row, 0)?;
-        Some((Time(number_of(row)), ObjectName { bucket: take_bucket(&mut key)?, key }))
-    }
-
-    /// The removal of an index entry that a row records, unless this datacenter wrote the row.
-    pub(super) fn remote_removal(&self, row: &Row) -> Option<Mutation> {
-        removals::decode(self.remote_column(row, 1)?)
-    }
-
-    fn remote_column(&self, row: &Row, column: usize) -> Option<Bytes> {
-        let is_local = matches!(row.key.last()?, Part::Blob(place) if place.starts_with(&self.local.0.to_be_bytes()));
-        row.columns[column].as_ref().filter(|_| !is_local).map(|column| column.value.clone())
+    /// Decodes a row that another datacenter has appended, or that this datacenter has deferred.
+    pub(super) fn decode(&self, shard: Shard, row: &Row) -> Option<JournalEntry> {
+        let Part::Blob(place) = row.key.last()? else { return None };
+        let mut place = &place[..];
+        let (writer, hash) = (DatacenterId(place.try_get_u64().ok()?), place.try_get_u128().ok()?);
+        if (writer == self.local) != (place == DEFERRED) {
+            return None;
+        }
+        let columns = row.columns.clone().map(|column| column.map(|column| column.value));
+        Some(JournalEntry { time: Time(number_of(row)), hash, work: Work::decode(columns.clone())?, shard, columns })
     }
 
     pub(super) async fn delete_minute(&self, minute: u64, effort: Effort) -> Result<(), StoreError> {

@@ -5,29 +5,34 @@
 //!
 //! - `journal`: the names of the objects that each datacenter has written, and the index entries that it has removed
 //! - `catch_up`: reads those objects from every datacenter, and updates the derived data
-//! - `state`: the rows that record how far each datacenter has caught up
+//! - `state`, `progress`: the rows that record how far each datacenter has caught up
 //! - `arrived`: limits causal contexts to the writes that have certainly arrived
+//! - `unlocked`: the steps of a write that wait for other datacenters
 
 mod ability;
 mod arrived;
 pub(super) mod catch_up;
 mod journal;
 pub(super) mod monitor;
+mod progress;
 mod removals;
 mod state;
+mod unlocked;
 
-use std::collections::HashSet;
+use std::collections::{HashSet, VecDeque};
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::time::{sleep, timeout};
 
 pub(super) use self::arrived::Arrived;
-use self::journal::{DatacenterId, Journal};
+use self::journal::{DatacenterId, Journal, LANES};
 use self::state::{Entry, State};
 use super::clock::{earlier, later, until};
 use super::complete_writes::Known;
-use super::database::{Replicas, Slot, Topology};
+use super::database::{Column, Replicas, Slot, Topology};
 use super::lease::{JOURNALING_STEP, RETIRED};
 use super::read_context::Bounds;
 use super::requests::{Effort, Requests};
@@ -47,11 +52,16 @@ pub(super) const OPTIONAL_READ_TIME: Duration = Duration::from_secs(1);
 const UNREACHABLE_AFTER: Duration = PERIOD.saturating_add(REQUIRED_READ_TIME);
 /// A datacenter is reported as behind if its lag exceeds the minimum by this much.
 const LAG_TOLERANCE: Duration = Duration::from_secs(20);
+/// How many objects a server copies at the same time, depending on the round trip.
+const OBJECTS_IN_FLIGHT: RangeInclusive<usize> = 256..=1_024;
+const ROUND_TRIPS_KEPT: usize = 30;
 
 /// What this server knows about the replication between datacenters.
 pub(super) struct Datacenters {
     id: DatacenterId,
     requests: Arc<Requests>,
+    /// Copies from other datacenters are slow, so they do not count against the limit for local requests.
+    copying: Requests,
     bounds: Bounds,
     pub(super) journal: Journal,
     /// For recently read objects, the writes that this server has copied ahead of the catch-up.
@@ -65,12 +75,22 @@ struct Observed {
     state: State,
     local_actors: Arc<HashSet<ActorId>>,
     last_probe: Option<Probe>,
+    /// The durations of the last successful probes, newest first.
+    round_trips: VecDeque<Duration>,
 }
 
-/// A successful read of the state and the leases from every datacenter.
+impl Observed {
+    fn note_local(&mut self, actor: ActorId) {
+        if !self.local_actors.contains(&actor) {
+            Arc::make_mut(&mut self.local_actors).insert(actor);
+        }
+    }
+}
+
+/// A successful read of the state from every datacenter.
 #[derive(Clone, Copy)]
 struct Probe {
-    /// Wall clock time. Every earlier gap in the journal is known.
+    /// Wall clock time.
     started: Time,
     /// Monotonic time.
     finished: Duration,
@@ -88,8 +108,18 @@ impl Datacenters {
             return Ok(None);
         };
         let journal = Journal::new(requests.clone(), id, objects_max);
-        let this = Self { id, requests, bounds, journal, copied: Known::new(objects_max), observed: Mutex::default() };
-        this.refresh(None).await?;
+        let (database, clock) = (requests.database.clone(), requests.clock.clone());
+        let copying = Requests::new(database, clock, 2 * OBJECTS_IN_FLIGHT.end(), bounds.write_deadline / 5);
+        let this = Self {
+            id,
+            requests,
+            copying,
+            bounds,
+            journal,
+            copied: Known::new(objects_max),
+            observed: Mutex::default(),
+        };
+        this.check_leases(None).await?;
         this.probe().await;
         Ok(Some(this))
     }
@@ -110,6 +140,15 @@ impl Datacenters {
 
     fn now(&self) -> Time {
         self.requests.clock.wall()
+    }
+
+    pub(super) fn id(&self) -> u64 {
+        self.id.0
+    }
+
+    /// The shortest recent round trip. An average would rise under overload, and the catch-up would add more load.
+    fn round_trip(&self) -> Duration {
+        self.observed().round_trips.iter().min().copied().unwrap_or_default()
     }
 
     pub(super) fn local(&self) -> &str {
@@ -171,8 +210,14 @@ impl Datacenters {
 
     /// Raises entries of the shared state.
     async fn record(&self, entries: &[(Entry, Time)]) -> Result<(), StoreError> {
-        self.requests.write(&state::mutation(entries), self.requests.quorum_within(self.bounds.write_deadline)).await?;
-        self.observed().state.raise(entries.iter().copied());
+        self.record_with(entries, Bytes::from_static(state::KNOWS_LANES)).await
+    }
+
+    async fn record_with(&self, entries: &[(Entry, Time)], value: Bytes) -> Result<(), StoreError> {
+        let effort = self.requests.quorum_within(self.bounds.write_deadline);
+        self.requests.write(&state::mutation(entries, &value), effort).await?;
+        let state = &mut self.observed().state;
+        entries.iter().for_each(|&(entry, time)| state.raise(entry, Column { value: value.clone(), time }));
         Ok(())
     }
 
@@ -184,22 +229,33 @@ impl Datacenters {
     /// Reads the lease slots of this datacenter, and remembers their actors.
     async fn local_slots(&self) -> Result<Vec<Slot>, StoreError> {
         let slots = self.slots(self.local(), None).await?;
-        let actors = &mut self.observed().local_actors;
-        if slots.iter().any(|slot| !actors.contains(&slot.actor)) {
-            Arc::make_mut(actors).extend(slots.iter().map(|slot| slot.actor));
-        }
+        slots.iter().for_each(|slot| self.observed().note_local(slot.actor));
         Ok(slots)
     }
 
-    /// Reads the leases and the shared state. Records a gap if a lease belongs to a server that keeps no journal.
+    /// Reads the shared state.
     async fn refresh(&self, from: Option<Replicas>) -> Result<(), StoreError> {
+        let effort = Effort { read_from: from, ..self.requests.quorum_within(self.bounds.write_deadline) };
+        let entries = state::read(&self.requests, effort).await?;
+        let mut observed = self.observed();
+        for (entry, column) in entries {
+            if let Entry::Server(of, actor) = entry
+                && of == self.id
+            {
+                observed.note_local(actor);
+            }
+            observed.state.raise(entry, column);
+        }
+        Ok(())
+    }
+
+    /// Reads the leases and the shared state. Records a gap if a lease belongs to a server that keeps no journal.
+    async fn check_leases(&self, from: Option<Replicas>) -> Result<(), StoreError> {
         let others = self.others();
         let remote = try_join_all(others.iter().map(|other| self.slots(other, from)));
         let (local, remote) = tokio::try_join!(self.local_slots(), remote)?;
         // A server records a gap before it takes over the lease, so the state must be read after the leases.
-        let effort = Effort { read_from: from, ..self.requests.quorum_within(self.bounds.write_deadline) };
-        let entries = state::read(&self.requests, effort).await?;
-        self.observed().state.raise(entries);
+        self.refresh(from).await?;
 
         let keeps_no_journal =
             |slot: &&Slot| !slot.version.is_multiple_of(JOURNALING_STEP) && slot.holder != Some(RETIRED);
@@ -213,11 +269,14 @@ impl Datacenters {
 
     /// Refreshes the state from every datacenter, and returns whether all of them responded.
     async fn probe(&self) -> bool {
-        let started = self.now();
+        let (started, sent) = (self.now(), self.requests.clock.passed());
         let refreshed = timeout(REQUIRED_READ_TIME, self.refresh(Some(Replicas::EachQuorum))).await;
         let has_succeeded = matches!(refreshed, Ok(Ok(())));
         if has_succeeded {
-            self.observed().last_probe = Some(Probe { started, finished: self.requests.clock.passed() });
+            let (mut observed, finished) = (self.observed(), self.requests.clock.passed());
+            observed.last_probe = Some(Probe { started, finished });
+            observed.round_trips.push_front(finished.saturating_sub(sent));
+            observed.round_trips.truncate(ROUND_TRIPS_KEPT);
         }
         has_succeeded
     }
@@ -234,6 +293,11 @@ impl Datacenters {
     }
 
     fn status(&self) -> DatacenterStatus {
+        self.status_of(&|_| true)
+    }
+
+    /// The status of the selected bucket types.
+    fn status_of(&self, is_selected: &dyn Fn(&Bytes) -> bool) -> DatacenterStatus {
         let (others, unreachable, now) = (self.others(), self.unreachable(), self.now());
         let state = &self.observed().state;
         let scan = state.needs_scan(self.id, now).then(|| match state.gap_end() > now {
@@ -241,16 +305,26 @@ impl Datacenters {
             true => Scan::WaitsForUpgrade,
             false => Scan::Running,
         });
-        let lag = until(state.slowest_cursor(self.id), now);
+        let progress = state.progress(self.id, 0..LANES);
+        let (complete_until, failures) = (progress.position_of(is_selected), progress.failures.descriptions());
+        let lag = until(complete_until.or(state.journal_start()).unwrap_or_default(), now);
         let is_late = !unreachable.is_empty() || scan.is_some() || lag > self.delay() + LAG_TOLERANCE;
-        let complete_until = journal::shards().map(|shard| state.get(Entry::Position(self.id, shard))).min().flatten();
-        DatacenterStatus { is_behind: is_late && !others.is_empty(), others, unreachable, complete_until, lag, scan }
+        DatacenterStatus {
+            is_behind: is_late && !others.is_empty(),
+            others,
+            unreachable,
+            complete_until,
+            lag,
+            scan,
+            failures,
+        }
     }
 
     /// All writes to this object up to the returned time have arrived, if they were acknowledged.
     fn position(&self, name: &ObjectName) -> Time {
-        let entry = Entry::Position(self.id, journal::shard_of(name));
-        self.observed().state.get(entry).unwrap_or_default()
+        let lane = journal::lane_of(name);
+        let progress = self.observed().state.progress(self.id, lane..lane + 1);
+        progress.position_of(&|bucket_type| *bucket_type == name.bucket.bucket_type).unwrap_or_default()
     }
 }
 

@@ -1,21 +1,24 @@
 //! The shared state of the catch-up. Each entry is a time that only increases. It is stored as the write timestamp of a
 //! row, so concurrent and late writes need no coordination.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 
-use super::journal::{self, DatacenterId, Shard};
+use super::journal::{self, DatacenterId, LANES, Lanes, Shard};
+use super::progress::{Failures, Progress};
 use crate::domain::dot::{ActorId, Time};
 use crate::store::cassandra::clock::earlier;
-use crate::store::cassandra::database::{Change, Mutation, Part, Partition, Row, RowKey};
+use crate::store::cassandra::database::{Change, Column, Mutation, Part, Partition, Row, RowKey};
 use crate::store::cassandra::requests::{Effort, Requests, Stream};
 use crate::store::cassandra::rows;
 use crate::store::cassandra::sections::DATACENTERS;
 use crate::support::receipt::StoreError;
 
 const PAGE_ROWS: usize = 1_000;
+/// The value of rows that need none. Release 0.4.0, which knows no lanes, writes 1.
+pub(super) const KNOWS_LANES: &[u8] = &[2];
 /// The other servers take over the shards of a server that has been silent for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// Entries this close to the end of their retention are not read, because they could be deleted during the read.
@@ -37,6 +40,12 @@ pub(super) enum Entry {
     Server(DatacenterId, ActorId),
     /// Until when the clocks of the datacenters differed so much that a reader could pass entries too early.
     ClocksDiffer,
+    /// Like `Position`, for one lane.
+    LanePosition(DatacenterId, usize),
+    /// Up to when a lane has been read. The row's value has the failures that keep the position behind.
+    Cursor(DatacenterId, usize),
+    /// When a datacenter last began a successful read of all leases. It has recorded every earlier gap.
+    LeasesChecked(DatacenterId),
 }
 
 impl Entry {
@@ -49,12 +58,16 @@ impl Entry {
             Self::Scanned(datacenter) => (4, [datacenter.0, 0]),
             Self::Server(datacenter, actor) => (5, [datacenter.0, actor.0]),
             Self::ClocksDiffer => (6, [0, 0]),
+            Self::LanePosition(datacenter, lane) => (7, [datacenter.0, lane as u64]),
+            Self::Cursor(datacenter, lane) => (8, [datacenter.0, lane as u64]),
+            // This row comes first, so a read with several pages cannot miss a gap that was recorded before it.
+            Self::LeasesChecked(datacenter) => (-1, [datacenter.0, 0]),
         };
         vec![Part::Number(DATACENTERS), Part::Number(kind), Part::Blob(parts.map(u64::to_be_bytes).concat().into())]
     }
 
     /// Returns `None` for a row that a later release has added.
-    fn decode(row: &Row) -> Option<(Self, Time)> {
+    fn decode(row: &Row) -> Option<(Self, Column)> {
         let [_, Part::Number(kind), Part::Blob(parts)] = &row.key[..] else { return None };
         let mut parts = &parts[..];
         let (first, second) = (parts.try_get_u64().ok()?, parts.try_get_u64().ok()?);
@@ -66,9 +79,12 @@ impl Entry {
             4 => Self::Scanned(DatacenterId(first)),
             5 => Self::Server(DatacenterId(first), ActorId(second)),
             6 => Self::ClocksDiffer,
+            7 if second < LANES as u64 => Self::LanePosition(DatacenterId(first), second as usize),
+            8 if second < LANES as u64 => Self::Cursor(DatacenterId(first), second as usize),
+            -1 => Self::LeasesChecked(DatacenterId(first)),
             _ => return None,
         };
-        Some((entry, row.columns[0].as_ref()?.time))
+        Some((entry, row.columns[0].clone()?))
     }
 }
 
@@ -76,38 +92,62 @@ fn partition() -> Partition {
     rows::own_partition(b"datacenters")
 }
 
-pub(super) fn mutation(entries: &[(Entry, Time)]) -> Mutation {
+pub(super) fn mutation(entries: &[(Entry, Time)], value: &Bytes) -> Mutation {
     let put = |&(entry, time): &(Entry, Time)| Change::Put {
         row: entry.row_key(),
-        columns: [Some(Bytes::from_static(&[1])), None],
+        columns: [Some(value.clone()), None],
         time,
     };
     Mutation { partition: partition(), changes: entries.iter().map(put).collect() }
 }
 
-pub(super) async fn read(requests: &Requests, effort: Effort) -> Result<Vec<(Entry, Time)>, StoreError> {
+pub(super) async fn read(requests: &Requests, effort: Effort) -> Result<Vec<(Entry, Column)>, StoreError> {
     let rows = requests.rows(Stream::new(partition(), rows::section(DATACENTERS), PAGE_ROWS), effort).await?;
     Ok(rows.iter().filter_map(Entry::decode).collect())
 }
 
 /// A server's copy of the entries.
 #[derive(Default)]
-pub(super) struct State(BTreeMap<Entry, Time>);
+pub(super) struct State {
+    times: BTreeMap<Entry, Time>,
+    /// The progress of each datacenter in each lane.
+    lanes: BTreeMap<DatacenterId, Vec<Progress>>,
+    /// The actors whose last heartbeat came from release 0.4.0.
+    old_servers: BTreeSet<ActorId>,
+}
 
 impl State {
-    pub(super) fn raise(&mut self, entries: impl IntoIterator<Item = (Entry, Time)>) {
-        for (entry, time) in entries {
-            let known = self.0.entry(entry).or_default();
-            *known = time.max(*known);
+    pub(super) fn raise(&mut self, entry: Entry, Column { value, time }: Column) {
+        if self.get(entry) >= Some(time) {
+            return;
+        }
+        self.times.insert(entry, time);
+        match entry {
+            Entry::Position(of, shard) => {
+                self.lanes_mut(of)[shard.lanes()].iter_mut().for_each(|lane| lane.raise_position(time))
+            }
+            Entry::LanePosition(of, lane) => self.lanes_mut(of)[lane].raise_position(time),
+            Entry::Cursor(of, lane) => {
+                if let Some(failures) = Failures::decode(value) {
+                    self.lanes_mut(of)[lane].raise_cursor(time, failures);
+                }
+            }
+            Entry::Server(_, actor) if value[..] < *KNOWS_LANES => _ = self.old_servers.insert(actor),
+            Entry::Server(_, actor) => _ = self.old_servers.remove(&actor),
+            _ => {}
         }
     }
 
+    fn lanes_mut(&mut self, datacenter: DatacenterId) -> &mut [Progress] {
+        self.lanes.entry(datacenter).or_insert_with(|| vec![Progress::default(); LANES])
+    }
+
     pub(super) fn get(&self, entry: Entry) -> Option<Time> {
-        self.0.get(&entry).copied()
+        self.times.get(&entry).copied()
     }
 
     pub(super) fn journal_start(&self) -> Option<Time> {
-        self.0.keys().find_map(|entry| if let Entry::JournalStart(time) = entry { Some(*time) } else { None })
+        self.times.keys().find_map(|entry| if let Entry::JournalStart(time) = entry { Some(*time) } else { None })
     }
 
     /// The journal has an entry for every write after this time.
@@ -119,25 +159,53 @@ impl State {
             .unwrap_or_default()
     }
 
-    /// The time after which a datacenter continues to read a shard.
-    pub(super) fn cursor(&self, datacenter: DatacenterId, shard: Shard) -> Time {
-        self.get(Entry::Position(datacenter, shard)).or_else(|| self.journal_start()).unwrap_or_default()
+    /// The progress that a datacenter has made in all of these lanes.
+    pub(super) fn progress(&self, datacenter: DatacenterId, lanes: Lanes) -> Progress {
+        let Some([first, others @ ..]) = self.lanes.get(&datacenter).map(|all| &all[lanes]) else {
+            return Progress::default();
+        };
+        let mut progress = first.clone();
+        others.iter().for_each(|other| progress.meet(other));
+        progress
     }
 
+    fn least_cursor(&self, datacenter: DatacenterId) -> Option<Time> {
+        self.lanes.get(&datacenter)?.iter().map(|lane| lane.cursor).min()?
+    }
+
+    /// A datacenter needs no journal entries before this time.
     pub(super) fn slowest_cursor(&self, datacenter: DatacenterId) -> Time {
-        journal::shards().map(|shard| self.cursor(datacenter, shard)).min().unwrap_or_default()
+        self.least_cursor(datacenter).or_else(|| self.journal_start()).unwrap_or_default()
     }
 
     /// Whether the journal lacks writes that a datacenter has not caught up with.
     pub(super) fn needs_scan(&self, datacenter: DatacenterId, now: Time) -> bool {
-        let position = |shard| self.get(Entry::Position(datacenter, shard)).unwrap_or_default();
-        journal::shards().any(|shard| position(shard) < self.gap_end())
-            || self.slowest_cursor(datacenter) < earlier(now, journal::RETENTION.saturating_sub(RETENTION_MARGIN))
+        let (cursor, retained_from) =
+            (self.least_cursor(datacenter), earlier(now, journal::RETENTION.saturating_sub(RETENTION_MARGIN)));
+        cursor.unwrap_or_default() < self.gap_end()
+            || cursor.or_else(|| self.journal_start()).unwrap_or_default() < retained_from
+    }
+
+    /// The lanes of a shard that are assigned to a server, if any.
+    pub(super) fn lanes_of(&self, datacenter: DatacenterId, actor: ActorId, shard: Shard, now: Time) -> Option<Lanes> {
+        let (servers, all) = (self.servers(datacenter, now), shard.lanes());
+        let (rank, count) = (servers.iter().position(|server| *server == actor)?, servers.len());
+        if servers.iter().any(|server| self.old_servers.contains(server)) {
+            // Release 0.4.0 assigns whole shards.
+            return (shard.0 as usize % count == rank).then_some(all);
+        }
+        let own = all.start.max(rank * LANES / count)..all.end.min((rank + 1) * LANES / count);
+        (!own.is_empty()).then_some(own)
+    }
+
+    /// The server that reads the leases for a datacenter.
+    pub(super) fn lease_checker(&self, datacenter: DatacenterId, now: Time) -> Option<ActorId> {
+        self.servers(datacenter, now).into_iter().find(|server| !self.old_servers.contains(server))
     }
 
     /// The latest time that the clock of any server has shown.
     pub(super) fn latest_clock(&self) -> Time {
-        let heartbeats = self.0.iter().filter(|(entry, _)| matches!(entry, Entry::Server(..)));
+        let heartbeats = self.times.iter().filter(|(entry, _)| matches!(entry, Entry::Server(..)));
         heartbeats.map(|(_, time)| *time).max().unwrap_or_default()
     }
 
@@ -147,6 +215,25 @@ impl State {
             Entry::Server(of, actor) if of == datacenter && *time >= earlier(now, SILENCE_MAX) => Some(actor),
             _ => None,
         };
-        self.0.iter().filter_map(live).collect()
+        self.times.iter().filter_map(live).collect()
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn each_lane_has_one_owner_also_beside_a_server_of_release_0_4_0() {
+    let (east, now) = (DatacenterId(1), Time(1));
+    for (count, first_value) in [(1, 2), (3, 2), (11, 2), (70, 2), (3, 1), (11, 1)] {
+        let mut state = State::default();
+        for actor in 0..count {
+            let value = vec![if actor == 0 { first_value } else { 2 }].into();
+            state.raise(Entry::Server(east, ActorId(actor)), Column { value, time: now });
+        }
+        assert_eq!(state.lease_checker(east, now), Some(ActorId((first_value == 1).into())));
+        for shard in journal::shards() {
+            let lanes_of = |actor| state.lanes_of(east, ActorId(actor), shard, now);
+            assert!((0..count).filter_map(lanes_of).flatten().eq(shard.lanes()), "{count} servers");
+            assert!(first_value == 2 || lanes_of(shard.0 % count) == Some(shard.lanes()));
+        }
     }
 }

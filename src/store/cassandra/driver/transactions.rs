@@ -55,6 +55,7 @@ pub(in crate::store::cassandra) fn batch(datacenters: Datacenters) -> Batch {
 pub(in crate::store::cassandra) struct Decisions {
     pub(in crate::store::cassandra) read_clock: PreparedStatement,
     pub(in crate::store::cassandra) read_slot: PreparedStatement,
+    pub(in crate::store::cassandra) read_slots: PreparedStatement,
     pub(in crate::store::cassandra) make_slot: PreparedStatement,
     pub(in crate::store::cassandra) change_slot: PreparedStatement,
     pub(in crate::store::cassandra) read_version: PreparedStatement,
@@ -107,6 +108,7 @@ impl Decisions {
         Ok(Self {
             read_clock,
             read_slot: decided("SELECT actor, holder, seq, bound FROM ks.leases WHERE dc = ? AND slot = ?").await?,
+            read_slots: decided("SELECT actor, holder, seq, bound FROM ks.leases WHERE dc = ? AND slot IN ?").await?,
             make_slot: changed(
                 "INSERT INTO ks.leases (actor, holder, seq, bound, address, dc, slot) \
                  VALUES (?, ?, ?, ?, ?, ?, ?) IF NOT EXISTS",

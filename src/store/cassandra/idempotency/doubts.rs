@@ -66,14 +66,7 @@ pub(in crate::store::cassandra) async fn repair(
     reader: &Reader,
     effort: Effort,
 ) -> Result<(), StoreError> {
-    let object = &object;
-    let read = |effort| async move {
-        let mut stream = Stream::new(object.clone(), rows::sections_to(CONTENT), PAGE_ROWS);
-        while !stream.is_ended {
-            stream.go_on(&reader.requests, effort).await?;
-            stream.rows.clear();
-        }
-        Ok(())
-    };
+    let read =
+        |effort| reader.requests.repair(Stream::new(object.clone(), rows::sections_to(CONTENT), PAGE_ROWS), effort);
     reader.with_all_replicas(effort, read).await
 }

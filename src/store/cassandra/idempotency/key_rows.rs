@@ -43,6 +43,8 @@ pub(in crate::store::cassandra) struct Proof {
     pub(in crate::store::cassandra) object: Partition,
     /// A server uses a slot again once its last attempt is settled. So an object has few such rows.
     pub(in crate::store::cassandra) slot: i64,
+    /// Identifies the datacenter of the attempt, if several write independently. Release 0.4.0 does not record it.
+    pub(in crate::store::cassandra) datacenter: Option<u64>,
 }
 
 impl Proof {
@@ -88,13 +90,14 @@ impl KeyRow {
         let mut value = vec![state];
         value.put_u64(fingerprint);
         value.put_u64(time.0);
-        if let State::Begun(Proof { object, slot }) = &self.state {
+        if let State::Begun(Proof { object, slot, datacenter }) = &self.state {
             value.put_i64(*slot);
             for part in &object.key {
                 let Part::Blob(name) = part else { continue };
                 value.put_u32(name.len() as u32);
                 value.put_slice(name);
             }
+            value.extend(datacenter.iter().flat_map(|id| id.to_be_bytes()));
         }
         let mut row = rows_of(&id).prefix;
         row.push(blob(&[&id, &self.holder.to_be_bytes()]));
@@ -117,7 +120,8 @@ impl KeyRow {
             BEGUN => {
                 let slot = value.try_get_i64().ok()?;
                 let key = (0..3).map(|_| take_name(&mut value).map(Part::Blob)).collect::<Option<_>>()?;
-                State::Begun(Proof { object: Partition { table: Table::Objects, key }, slot })
+                let datacenter = value.try_get_u64().ok();
+                State::Begun(Proof { object: Partition { table: Table::Objects, key }, slot, datacenter })
             }
             WITHDRAWN => State::Withdrawn,
             USED => State::Used,

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::try_join;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
@@ -16,8 +17,9 @@ use super::doubts;
 use super::key_rows::{self, KeyRow, Proof, SHARDS, STATES, State, hour_of};
 use crate::domain::dot::Time;
 use crate::domain::idempotency::{KeyId, UsedKey};
-use crate::store::cassandra::clock::later;
-use crate::store::cassandra::database::{Change, Mutation, Part, RowKey, Slice};
+use crate::store::cassandra::clock::{later, until};
+use crate::store::cassandra::database::{Change, Consistency, Mutation, Part, RowKey, Slice};
+use crate::store::cassandra::datacenters::{Datacenters, REQUIRED_READ_TIME, unreachable};
 use crate::store::cassandra::reads::Reader;
 use crate::store::cassandra::requests::{Effort, READ_TIME, Requests, Stream, in_doubt};
 use crate::store::cassandra::rows;
@@ -83,15 +85,25 @@ impl KeyTable {
     }
 
     /// Begins the only attempt with a key. If the key is used, this returns the fingerprint of that write instead.
+    /// With `is_global`, the attempt also excludes those that have not arrived from other datacenters.
     pub(in crate::store::cassandra) async fn reserve(
         self: &Arc<Self>,
         write: KeyedWrite<'_>,
         limits: KeyLimits,
+        is_global: bool,
         effort: Effort,
     ) -> Result<Result<Reservation, u64>, StoreError> {
         let [mut pause, longest] = PAUSES;
         loop {
-            let found = self.attempts(&write.id, limits.retention, effort).await?;
+            let mut found = self.attempts(&write.id, limits.retention, effort).await?;
+            if found.iter().any(|row| self.is_pending_elsewhere(row))
+                && found.iter().all(|row| row.state != State::Used)
+            {
+                found = self
+                    .all_attempts(&write.id, limits.retention, effort)
+                    .await
+                    .map_err(|error| in_doubt(error, true))?;
+            }
             if let Some(used) = found.iter().find(|row| row.state == State::Used) {
                 return Ok(Err(used.key.fingerprint));
             }
@@ -100,8 +112,13 @@ impl KeyTable {
                     return Err(Cause::TooManyKeys.error());
                 }
                 let reservation = self.begin(write);
-                self.add(std::slice::from_ref(&reservation.row), effort).await?;
-                if self.attempts(&write.id, limits.retention, effort).await?.iter().eq([&reservation.row]) {
+                try_join(self.add(std::slice::from_ref(&reservation.row), effort), self.journal(&reservation.row))
+                    .await?;
+                let rivals = match is_global {
+                    true => self.all_attempts(&write.id, limits.retention, effort).await?,
+                    false => self.attempts(&write.id, limits.retention, effort).await?,
+                };
+                if rivals.iter().eq([&reservation.row]) {
                     return Ok(Ok(reservation));
                 }
             }
@@ -133,6 +150,29 @@ impl KeyTable {
         Ok(rows)
     }
 
+    /// The same from every datacenter. Read repair copies the rows to this one.
+    async fn all_attempts(&self, id: &KeyId, retention: Duration, effort: Effort) -> Result<Vec<KeyRow>, StoreError> {
+        let Some(datacenters) = &self.reader.datacenters else { return self.attempts(id, retention, effort).await };
+        self.attempts(id, retention, datacenters.everywhere(effort, REQUIRED_READ_TIME)?).await.map_err(unreachable)
+    }
+
+    fn datacenter(&self) -> Option<u64> {
+        self.reader.datacenters.as_ref().map(Datacenters::id)
+    }
+
+    /// Whether only another datacenter can know the outcome of an attempt.
+    fn is_pending_elsewhere(&self, row: &KeyRow) -> bool {
+        matches!(&row.state, State::Begun(proof) if proof.datacenter.is_some() && proof.datacenter != self.datacenter())
+    }
+
+    /// Asks the other datacenters to copy the key. This precedes the write, whose server may crash.
+    async fn journal(&self, row: &KeyRow) -> Result<(), StoreError> {
+        let Some(datacenters) = &self.reader.datacenters else { return Ok(()) };
+        let deadline = later(row.begun, self.reader.bounds.write_deadline);
+        let effort = Effort { deadline, ..self.requests().quorum_within(Duration::ZERO) };
+        Box::pin(datacenters.journal.append_key(&row.key.id, hour_of(row.begun), row.begun, effort)).await
+    }
+
     fn begin(self: &Arc<Self>, KeyedWrite { name, id, fingerprint }: KeyedWrite<'_>) -> Reservation {
         let mut own = self.own();
         own.last_begun = self.now().max(Time(own.last_begun.0 + STATES));
@@ -140,7 +180,8 @@ impl KeyTable {
             own.slots += 1;
             own.slots
         });
-        let (begun, proof) = (own.last_begun, Proof { object: rows::partition(name), slot });
+        let (begun, proof) =
+            (own.last_begun, Proof { object: rows::partition(name), slot, datacenter: self.datacenter() });
         let key = UsedKey { id, fingerprint, time: begun };
         let row = KeyRow { key, holder: self.holder, begun, state: State::Begun(proof.clone()) };
         Reservation { table: self.clone(), row, proof, may_have_written: false }
@@ -167,7 +208,15 @@ impl KeyTable {
     /// Finds out what an attempt has left unknown. If its server has noted the key as used meanwhile, that wins.
     async fn settle(&self, row: KeyRow, effort: Effort) -> Result<(), StoreError> {
         let State::Begun(proof) = &row.state else { return Ok(()) };
-        if !self.reader.with_all_replicas(effort, |effort| self.is_proven(&row, proof, effort)).await? {
+        let is_proven = if self.is_pending_elsewhere(&row) {
+            let is_proven = self.is_proven(&row, proof, Effort { consistency: Consistency::All, ..effort }).await?;
+            // The other datacenter may just have noted the key as used, and deleted the proof.
+            self.all_attempts(&row.key.id, until(row.begun, self.now()), effort).await?;
+            is_proven
+        } else {
+            self.reader.with_all_replicas(effort, |effort| self.is_proven(&row, proof, effort)).await?
+        };
+        if !is_proven {
             return self.requests().write(&KeyRow { state: State::Withdrawn, ..row }.mutation(), effort).await;
         }
         doubts::repair(proof.object.clone(), &self.reader, effort).await?;

@@ -24,8 +24,11 @@ impl UsedKeys for CassandraStore {
                 limits.keys_max = 0;
             }
             let effort = self.reader.requests.quorum_within(time_to_read(demand));
-            Ok(match in_remote_store(self.keys.reserve(write, limits, effort)).await? {
-                Ok(held) => Reserved::Free(Box::new(FreeKey { store: self, write, limits, held: Some(held) })),
+            let is_global = demand.is_conditional && self.options.claims;
+            Ok(match in_remote_store(self.keys.reserve(write, limits, is_global, effort)).await? {
+                Ok(held) => {
+                    Reserved::Free(Box::new(FreeKey { store: self, write, limits, is_global, held: Some(held) }))
+                }
                 Err(fingerprint) => Reserved::Used(fingerprint),
             })
         })
@@ -60,6 +63,7 @@ struct FreeKey<'a> {
     store: &'a CassandraStore,
     write: KeyedWrite<'a>,
     limits: KeyLimits,
+    is_global: bool,
     /// A write takes it.
     held: Option<Reservation>,
 }
@@ -75,11 +79,15 @@ impl Attempt for FreeKey<'_> {
         // A key that counts as used must not outlive its write.
         let demand = Demand { level: demand.level.at_least_majority(), ..demand };
         Box::pin(async move {
-            let Self { store, write, limits, held } = self;
+            let Self { store, write, limits, is_global, held } = self;
             // It has waited for a busy object. If a twin takes the key meanwhile, a retry learns of that.
             if held.take_if(|held| held.is_stale()).is_some() {
                 let effort = store.reader.requests.quorum_within(store.time_to_write(demand));
-                *held = Some(in_remote_store(store.keys.reserve(*write, *limits, effort)).await?.or(Err(TIMED_OUT))?);
+                *held = Some(
+                    in_remote_store(store.keys.reserve(*write, *limits, *is_global, effort))
+                        .await?
+                        .or(Err(TIMED_OUT))?,
+                );
             }
             store.read_and_write(write.name, selections, demand, resolve, held).await
         })

@@ -103,6 +103,7 @@ impl Clients {
         let request = match self.network.below(100) {
             0..10 => return self.read_bucket(bucket, side).await,
             10..25 => return self.get(object, side).await.map(drop),
+            25..40 if bucket == Bucket::Counters => return self.retry_remote_write(object, side).await,
             _ if bucket.is_conditional() => self.read_and_modify(object, side).await?,
             // Without removals, only expiry can explain a lost item.
             _ if matches!(bucket, Bucket::Counters | Bucket::ExpiringMaps) => self.addition(object),
@@ -111,6 +112,22 @@ impl Clients {
             _ => self.read_and_modify(object, side).await?,
         };
         self.write(object, side, request).await
+    }
+
+    /// Repeats an increment of the other side that this side must have caught up with. The retry is not logged, so the
+    /// model finds a wrong count if it is applied.
+    pub async fn retry_remote_write(&self, object @ (bucket, key): Object, side: Side) -> Option<()> {
+        let has_arrived = |write: &&Write| {
+            write.side != side
+                && write.outcome == Outcome::Acknowledged
+                && self.faults.borrow().allows_catch_up(&self.since(write.span.end))
+        };
+        let items: Vec<_> =
+            self.logs.borrow().get(&object)?.writes.iter().filter(has_arrived).filter_map(|write| write.adds).collect();
+        let item = *items.get(self.network.below(items.len().max(1)))?;
+        let ((method, body), header) = (bucket.addition(item, false), format!("Idempotency-Key: {item}"));
+        self.server(side)?.request(method, &bucket.key(key), Some(&header), &body).await;
+        Some(())
     }
 
     fn addition(&self, (bucket, key): Object) -> Request {

@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use futures_util::future::{join, join_all, join4};
+use ombak::security::{Algorithm, Audit, RoleChange, Security};
 use tokio::time::{sleep, timeout};
 
 use super::buckets::{Bucket, Contents, Items, Mirror, SHARED_TERM};
@@ -38,6 +39,8 @@ struct History {
     buckets: [Bucket; 2],
     has_topology: bool,
     has_feeds: bool,
+    /// Whether West runs no server before the first partition.
+    has_standby: bool,
     /// The objects that are currently in use on each side.
     in_use: RefCell<Vec<(Object, Side)>>,
     is_over: Cell<bool>,
@@ -51,7 +54,8 @@ pub fn play(seed: u64, has_topology: bool) -> Report {
         network.state().has_jitter = true;
         let clients = Clients::new(network, if seed.is_multiple_of(5) { 0.15 } else { 0.0 });
         let (buckets, (in_use, is_over)) = (WORKLOADS[seed as usize % WORKLOADS.len()], Default::default());
-        let history = History { clients, buckets, has_topology, has_feeds: seed % 7 != 6, in_use, is_over };
+        let (has_feeds, has_standby) = (seed % 7 != 6, has_topology && seed.is_multiple_of(3));
+        let history = History { clients, buckets, has_topology, has_feeds, has_standby, in_use, is_over };
         history.run().await;
         history.report()
     }))
@@ -60,7 +64,7 @@ pub fn play(seed: u64, has_topology: bool) -> Report {
 impl History {
     async fn run(&self) {
         let network = &self.clients.network;
-        for side in [EAST, WEST] {
+        for side in [EAST, if self.has_standby { EAST } else { WEST }] {
             for _ in 0..=network.below(2) {
                 self.start_server(side).await;
             }
@@ -68,12 +72,17 @@ impl History {
         for bucket in self.buckets {
             bucket.create(&self.clients.server(EAST).unwrap(), self.has_feeds).await;
         }
+        self.reverse_a_change().await;
+        self.clients.faults.borrow_mut().standby = self.has_standby.then_some(Duration::ZERO..Duration::MAX);
         self.choose_objects();
         let clients = join_all((0..CLIENTS).map(|_| self.send_requests()));
         let mirrors = join_all(self.buckets.map(|bucket| join(self.follow(bucket, EAST), self.follow(bucket, WEST))));
         let (mirrors, ..) = join4(mirrors, clients, self.cause_partitions(), self.disturb_servers()).await;
         sleep(CAUGHT_UP_AFTER + Duration::from_secs(1)).await;
         for (object, side) in self.objects() {
+            if object.0 == Bucket::Counters {
+                self.clients.retry_remote_write(object, side).await;
+            }
             self.clients.get(object, side).await;
         }
         // Without a topology, only a repair delivers lost hints.
@@ -81,6 +90,34 @@ impl History {
             network.repair();
         }
         join_all(self.buckets.into_iter().zip(mirrors).map(|(bucket, pair)| self.settle(bucket, pair.into()))).await;
+    }
+
+    /// Adds a user and loses Cassandra's response. Meanwhile, another server may see the user and delete it.
+    async fn reverse_a_change(&self) {
+        let servers = self.clients.servers.borrow().clone();
+        let load = async |server: &Server| {
+            Security::load(server.store.clone(), Algorithm::Pbkdf2 { iterations: 1 }).await.unwrap()
+        };
+        let (first, second) = (load(&servers[0]).await, load(servers.last().unwrap()).await);
+        let audit = || Audit { by: String::new(), command: String::new() };
+        // The deletion can only restore the previous record if there was one.
+        first.change(audit(), |directory| directory.add_user("bob", RoleChange::default())).await.unwrap();
+        servers[0].link.controls().loses_record_response = true;
+        let adding = first.change(audit(), |directory| directory.add_user("ann", RoleChange::default()));
+        let deleting = async {
+            self.pause(1..2_000).await;
+            second.change(audit(), |directory| directory.delete_user("ann")).await
+        };
+        let (added, deleted) = join(adding, deleting).await;
+        self.pause(1_500..1_501).await;
+        if deleted.is_ok() && first.directory().user("ann").is_ok() {
+            self.clients.report(Violation::ReappliedChange, format!("the addition returned {added:?}"));
+        }
+        if let Err(error) = added
+            && !error.to_string().contains("may or may not have been applied")
+        {
+            self.clients.report(Violation::UnclearRefusal, error.to_string());
+        }
     }
 
     fn objects(&self) -> impl Iterator<Item = (Object, Side)> {
@@ -137,14 +174,23 @@ impl History {
     async fn cause_partitions(&self) {
         let Clients { network, faults, .. } = &self.clients;
         self.pause(5_000..28_000).await;
-        for _ in 0..PARTITIONS {
+        for number in 0..PARTITIONS {
             self.choose_objects();
             let length = network.millis(if network.chance(0.3) { 200..8_000 } else { 15_000..35_000 });
             faults.borrow_mut().partitions.push(network.now()..network.now() + length);
             network.partition();
-            sleep(length).await;
-            let lost_share = [0.0, 0.0, 0.5, 1.0][network.below(4)];
-            network.heal(Hints { lost_share, delay_ms_max: [2_000, 20_000][network.below(2)] });
+            let healing = async {
+                sleep(length).await;
+                let lost_share = [0.0, 0.0, 0.5, 1.0][network.below(4)];
+                network.heal(Hints { lost_share, delay_ms_max: [2_000, 20_000][network.below(2)] });
+            };
+            let failover = async {
+                if self.has_standby && number == 0 {
+                    self.start_server(WEST).await;
+                    faults.borrow_mut().standby = Some(Duration::ZERO..network.now());
+                }
+            };
+            join(healing, failover).await;
             if network.chance(0.5) {
                 self.choose_objects();
             }
@@ -162,7 +208,7 @@ impl History {
             if !network.chance(0.1) {
                 continue;
             }
-            let server = self.clients.server(network.below(2)).unwrap();
+            let Some(server) = self.clients.server(network.below(2)) else { continue };
             let link = server.link.clone();
             faults.borrow_mut().disturbances.push(network.now()..Duration::MAX);
             match network.below(3) {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ombak::store::cassandra::database::{
-    Answer, Bookmark, ClockReading, Consistency, Database, Mutation, Page, Partition, Query, Replicas, Slot, Table,
-    Topology,
+    Answer, Bookmark, ClockReading, Consistency, Database, DatabaseError, Mutation, Page, Partition, Query, Replicas,
+    Slot, Table, Topology,
 };
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -34,6 +34,12 @@ pub struct Controls {
     pub writes_until_crash: Option<usize>,
     /// The numbers of reads and of writes, including those of internal rows.
     pub statements: (usize, usize),
+    /// The number of lease slots that were read without a transaction.
+    pub slots_read: usize,
+    /// The number of reads of objects from both datacenters.
+    pub objects_copied: usize,
+    /// Whether the response to the next successful change of a record is lost.
+    pub loses_record_response: bool,
 }
 
 pub struct Link {
@@ -77,6 +83,20 @@ impl Link {
             self.reach_node().await;
             self.network.everywhere(timeout, request).await
         })
+    }
+
+    async fn read_everywhere(&self, query: Query, timeout: Duration) -> Result<Page, DatabaseError> {
+        if self.network.state().unavailable.as_ref().is_some_and(|name| query.partition.key.contains(name)) {
+            return Err(DatabaseError::Unavailable { wanted: 1, had: 0 });
+        }
+        let is_object = !is_progress(&query.partition);
+        self.controls().objects_copied += usize::from(is_object);
+        let _in_flight = is_object.then(|| self.network.state().begin_remote_read());
+        let delay = self.network.state().remote_read_time;
+        if is_object && !delay.is_zero() {
+            sleep(delay).await;
+        }
+        self.everywhere(timeout, move |state, sides| state.read(sides, &query)).await
     }
 
     fn scan(&self, state: &State, table: Table) -> Vec<Partition> {
@@ -192,7 +212,16 @@ impl Database for Link {
         name: &'a Bytes,
         value: Option<&'a Bytes>,
     ) -> Answer<'a, bool> {
-        self.everywhere(TRANSACTION_TIMEOUT, move |state, _| state.records.put(since, version, name, value))
+        Box::pin(async move {
+            let is_applied = self
+                .everywhere(TRANSACTION_TIMEOUT, move |state, _| state.records.put(since, version, name, value))
+                .await?;
+            if is_applied && std::mem::take(&mut self.controls().loses_record_response) {
+                sleep(TRANSACTION_TIMEOUT).await;
+                return Err(TIMED_OUT);
+            }
+            Ok(is_applied)
+        })
     }
 }
 
@@ -208,13 +237,15 @@ impl Topology for Link {
     fn read_from(&self, query: Query, replicas: Replicas, timeout: Duration) -> Answer<'_, Page> {
         self.controls().statements.0 += 1;
         match replicas {
-            Replicas::EachQuorum => self.everywhere(timeout, move |state, sides| state.read(sides, &query)),
+            Replicas::EachQuorum => Box::pin(self.read_everywhere(query, timeout)),
             Replicas::AllLocal => self.locally(move |state| state.read(&[self.side], &query)),
         }
     }
 
     fn slots<'a>(&'a self, datacenter: &'a str, replicas: Option<Replicas>) -> Answer<'a, Vec<Slot>> {
         let owner = NAMES.iter().position(|name| *name == datacenter).unwrap();
+        let count = self.network.state().replicas[owner].slots[owner].len();
+        self.controls().slots_read += count;
         let read = move |state: &mut State| state.replicas[self.side].slots[owner].values().cloned().collect();
         if replicas != Some(Replicas::EachQuorum) {
             return self.locally(read);

@@ -4,9 +4,12 @@
 //! not control the order of hash maps or `select!` branches in the servers, so a failure may need several runs.
 
 mod buckets;
+mod catch_up;
 mod clients;
+mod failover;
 mod histories;
 mod link;
+mod locks;
 mod model;
 mod network;
 mod scenarios;
@@ -41,7 +44,7 @@ fn the_same_histories_find_the_faults_of_servers_without_a_topology() {
     let mut missing =
         BTreeSet::from([Violation::EarlyExpiry, Violation::LostWrite, Violation::WrongMirror, Violation::FailedStart]);
     // The first seeds suffice, unless a change to the store has shifted the random choices.
-    for seed in [0, 4, 21].into_iter().chain(0..200) {
+    for seed in [0, 1, 9].into_iter().chain(0..200) {
         let violations = play(seed, false).violations;
         println!("seed {seed}: {violations:#?}");
         missing.retain(|violation| !violations.contains_key(violation));

@@ -26,6 +26,8 @@ pub enum Violation {
     /// An item has survived a removal with a fresh context, or a later last-write-wins put.
     IgnoredRemoval,
     RefusedWriteApplied,
+    /// A user exists again after a successful deletion.
+    ReappliedChange,
     WrongCount,
     /// A condition or a strongly consistent read has used an outdated state.
     NotLinearizable,
@@ -98,6 +100,8 @@ pub struct Faults {
     pub partitions: Vec<Span>,
     /// Restarts of servers, and periods in which their writes time out.
     pub disturbances: Vec<Span>,
+    /// The period in which West has replicas but no running server.
+    pub standby: Option<Span>,
 }
 
 pub fn overlaps(spans: &[Span], span: &Span) -> bool {
@@ -113,8 +117,8 @@ impl Faults {
         !overlaps(&self.partitions, &(span.start.saturating_sub(NOTICED_AFTER)..span.end))
     }
 
-    fn allows_catch_up(&self, span: &Span) -> bool {
-        let faults = || self.partitions.iter().chain(&self.disturbances);
+    pub fn allows_catch_up(&self, span: &Span) -> bool {
+        let faults = || self.partitions.iter().chain(&self.disturbances).chain(&self.standby);
         faults().map(|fault| fault.end).chain([span.start]).filter(|start| span.contains(start)).any(|start| {
             let end = start + CAUGHT_UP_AFTER;
             end <= span.end && faults().all(|fault| fault.end <= start || end <= fault.start)
@@ -227,12 +231,26 @@ impl Checker<'_> {
                 added.span.end + SKEW < write.span.start
             }
             Removal::Shown(read) if read.items.contains(&item) => {
-                let is_fresh = added.span.end < read.span.start && self.faults.is_connected(&read.span);
-                is_fresh || self.bucket.is_conditional() || self.must_reflect(read, added)
+                // A context may omit a write that was still in flight in the reader's own datacenter.
+                added.span.end < read.span.start || added.side != read.side || self.bucket.is_conditional()
             }
+            Removal::ShownIfUnchanged(read) if read.items.contains(&item) => self.is_unchanged(read, write),
             Removal::Everything => write.side == added.side && added.span.end < write.span.start,
             _ => false,
         }
+    }
+
+    /// Whether a read has certainly seen every write that a later delete can find.
+    fn is_unchanged(&self, read: &Read, delete: &Write) -> bool {
+        self.log.writes.iter().filter(|other| !std::ptr::eq(*other, delete)).all(|other| {
+            let is_shown = other.outcome == Outcome::Acknowledged
+                && other.span.end < read.span.start
+                && other.adds.is_some_and(|item| read.items.contains(&item));
+            is_shown
+                || self.must_reflect(read, other)
+                || other.outcome == Outcome::Refused
+                || delete.span.end < other.span.start
+        })
     }
 
     fn may_have_expired(&self, added: &Write, read: &Read) -> bool {

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ombak::store::cassandra::database::{Bookmark, DatabaseError, Mutation, Page, Partition, Query, Slot};
+use ombak::store::cassandra::database::{Bookmark, DatabaseError, Mutation, Page, Part, Partition, Query, Slot};
 use tokio::time::{Instant, sleep};
 
 use crate::cassandra_sim::cluster::key_parts;
@@ -81,6 +81,15 @@ pub struct State {
     pub has_jitter: bool,
     /// How far the clocks of each datacenter are ahead. This applies to servers that start later.
     pub clocks_ahead: [Duration; 2],
+    /// Added to the one-way latency of requests.
+    pub extra_latency: Duration,
+    /// Added to each read of an object from both datacenters.
+    pub remote_read_time: Duration,
+    /// A bucket type or a key that cannot be read from both datacenters together.
+    pub unavailable: Option<Part>,
+    /// The greatest number of concurrent reads of objects from both datacenters.
+    pub remote_reads_peak: usize,
+    remote_reads: Arc<()>,
     partitioned_since: Option<Instant>,
     hints: Vec<(Side, Update)>,
     bookmarks: Vec<Place>,
@@ -119,6 +128,12 @@ impl State {
             Bookmark(Bytes::copy_from_slice(&(self.bookmarks.len() - 1).to_be_bytes()))
         });
         Page { rows, next }
+    }
+
+    /// The read counts as in flight until the result is dropped.
+    pub fn begin_remote_read(&mut self) -> Arc<()> {
+        self.remote_reads_peak = self.remote_reads_peak.max(Arc::strong_count(&self.remote_reads));
+        self.remote_reads.clone()
     }
 
     pub fn repair_slots(&mut self, owner: Side) {
@@ -227,7 +242,8 @@ impl Network {
     }
 
     async fn cross(&self) {
-        sleep(self.millis(LATENCY_MS)).await;
+        let extra = self.state().extra_latency;
+        sleep(self.millis(LATENCY_MS) + extra).await;
         if self.state().partitioned_since.is_some() {
             std::future::pending().await
         }

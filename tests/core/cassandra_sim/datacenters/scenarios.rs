@@ -14,9 +14,9 @@ use super::model::{CAUGHT_UP_AFTER, NOTICED_AFTER};
 use super::network::{EAST, Hints, LATENCY_MS, Network, Side, WEST};
 use super::server::{Response, Server};
 
-const MINUTE: Duration = Duration::from_secs(60);
+pub const MINUTE: Duration = Duration::from_secs(60);
 
-async fn two(buckets: &[Bucket], has_topology: bool, has_feeds: bool) -> (Arc<Network>, Arc<Server>, Arc<Server>) {
+pub async fn two(buckets: &[Bucket], has_topology: bool, has_feeds: bool) -> (Arc<Network>, Arc<Server>, Arc<Server>) {
     let network = Network::new(0);
     let east = Server::start(&network, EAST, has_topology).await.unwrap();
     for bucket in buckets {
@@ -26,36 +26,36 @@ async fn two(buckets: &[Bucket], has_topology: bool, has_feeds: bool) -> (Arc<Ne
     (network, east, west)
 }
 
-async fn start(network: &Arc<Network>, side: Side) -> Arc<Server> {
+pub async fn start(network: &Arc<Network>, side: Side) -> Arc<Server> {
     Server::start(network, side, true).await.unwrap()
 }
 
-async fn stop(server: Arc<Server>) {
+pub async fn stop(server: Arc<Server>) {
     server.stop().await;
 }
 
-async fn try_add(server: &Server, bucket: Bucket, key: &str, item: Item) -> Response {
+pub async fn try_add(server: &Server, bucket: Bucket, key: &str, item: Item) -> Response {
     let (method, body) = bucket.addition(item, false);
     let header = (bucket == Counters).then(|| format!("Idempotency-Key: {item}"));
     server.request(method, &bucket.key(key), header.as_deref(), &body).await
 }
 
-async fn add(server: &Server, bucket: Bucket, key: &str, item: Item) {
+pub async fn add(server: &Server, bucket: Bucket, key: &str, item: Item) {
     let response = try_add(server, bucket, key, item).await;
     assert_eq!(response.status, 204, "{response:?}");
 }
 
-async fn delete(server: &Server, bucket: Bucket, key: &str) {
+pub async fn delete(server: &Server, bucket: Bucket, key: &str) {
     assert_eq!(server.request("DELETE", &bucket.key(key), None, &Value::Null).await.status, 204);
 }
 
-async fn items(server: &Server, bucket: Bucket, key: &str) -> Items {
+pub async fn items(server: &Server, bucket: Bucket, key: &str) -> Items {
     let response = server.get(&bucket.key(key)).await;
     assert!(matches!(response.status, 200 | 404), "{response:?}");
     items_of(&response.body)
 }
 
-fn contents(objects: &[(&str, &[Item])]) -> Contents {
+pub fn contents(objects: &[(&str, &[Item])]) -> Contents {
     objects.iter().map(|(key, items)| (key.to_string(), items.iter().copied().collect())).collect()
 }
 
@@ -96,7 +96,7 @@ async fn a_rolling_upgrade_recovers_the_writes_of_old_servers_and_invalidates_fe
     stop(east).await;
     let east = start(&network, EAST).await;
     sleep(CAUGHT_UP_AFTER).await;
-    let expected = contents(&[("cart", &[2, 6]), ("new", &[3])]);
+    let expected = contents(&[("cart", &[2]), ("new", &[3])]);
     mirror.catch_up(Maps, &west).await.unwrap();
     assert_eq!((mirror.restarts, &mirror.contents), (1, &expected));
     network.partition();

@@ -1,38 +1,42 @@
 //! Follows the other datacenters' writes through the journal, and brings listings, indexes and feeds up to date.
 //!
-//! The servers of a datacenter divide the journal's shards among themselves. All steps are idempotent, so it is harmless
-//! if two servers work on the same shard for a while.
+//! The servers of a datacenter divide the journal's lanes among themselves. All steps are idempotent, so it is harmless
+//! if two servers work on the same lane for a while.
 
-use std::collections::HashSet;
-use std::sync::atomic::{AtomicBool, Ordering};
+mod follow;
+
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use quick_cache::sync::Cache;
-use tokio::sync::Mutex;
-use tokio::time::sleep;
+use tokio::sync::{Mutex, Semaphore};
+use tokio::time::{sleep, timeout};
 
-use super::journal::{self, DatacenterId, Journal, Shard};
+use super::journal::{self, DatacenterId};
 use super::state::Entry;
-use super::{Datacenters, PERIOD};
+use super::{Datacenters, PERIOD, REQUIRED_READ_TIME};
 use crate::domain::dot::Time;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::selection::Selection;
 use crate::store::ResolveRace;
-use crate::store::cassandra::change_rows::{minute_of, start_of};
+use crate::store::cassandra::change_rows::{minute_of, number_of, start_of};
 use crate::store::cassandra::check::{PAGE_ROWS, whole_name};
 use crate::store::cassandra::clock::{earlier, later};
-use crate::store::cassandra::database::{Slice, Table};
+use crate::store::cassandra::database::{Partition, Replicas, Slice, Table};
 use crate::store::cassandra::entries;
+use crate::store::cassandra::idempotency::key_rows;
+use crate::store::cassandra::marked_presence;
 use crate::store::cassandra::reads::{PAGE_CHUNKS, is_living};
 use crate::store::cassandra::requests::{Effort, READ_TIME, Stream};
 use crate::store::cassandra::rows;
+use crate::store::cassandra::sections::KEYS;
 use crate::store::cassandra::writes::Writer;
 use crate::support::join::{join_all, try_join_all};
 use crate::support::receipt::StoreError;
 
-/// How many objects of one shard are read at the same time.
-const OBJECTS_TOGETHER: usize = 32;
+/// Each entry in flight holds an equal share of these permits, so the window can change size at any time.
+const WINDOW_PERMITS: usize = 1 << 20;
 /// How many keys or buckets a scan handles in one step.
 const SCANNED_TOGETHER: usize = 128;
 const RELAYED_OBJECTS_MAX: usize = 100_000;
@@ -52,17 +56,32 @@ struct CatchUp<'a> {
     relayed: Cache<u128, Time>,
     /// Limits the memory for chunks.
     large_value: Mutex<()>,
+    /// Limits the journal entries in flight.
+    window: Semaphore,
+    /// The hour of idempotency keys for which the list of hours was last copied.
+    copied_hour: AtomicI64,
 }
 
 /// Runs until the store is closed. Returns immediately unless several datacenters accept writes independently.
 pub(in crate::store::cassandra) async fn run(writer: &Writer, resolve: &ResolveRace, is_closed: &AtomicBool) {
     let Some(datacenters) = &writer.reader.datacenters else { return };
-    let relayed = Cache::new(RELAYED_OBJECTS_MAX);
-    let this = &CatchUp { datacenters, writer, resolve, is_closed, relayed, large_value: ().into() };
+    let (relayed, window) = (Cache::new(RELAYED_OBJECTS_MAX), Semaphore::new(WINDOW_PERMITS));
+    let this = &CatchUp {
+        datacenters,
+        writer,
+        resolve,
+        is_closed,
+        relayed,
+        large_value: ().into(),
+        window,
+        copied_hour: 0.into(),
+    };
     let following = journal::shards().map(|shard| this.repeat(move || this.follow(shard)));
     tokio::join!(
         join_all(following),
         this.repeat(|| this.announce()),
+        this.repeat(|| this.check_leases()),
+        this.repeat(|| this.check_failures()),
         this.repeat(|| this.scan()),
         this.repeat(|| this.trim())
     );
@@ -93,12 +112,13 @@ impl CatchUp<'_> {
         Err(StoreError::Closed)
     }
 
+    /// Like a listing, the catch-up leaves most local requests to clients.
     fn local(&self) -> Effort {
-        self.datacenters.requests.quorum_within(READ_TIME)
+        Effort { is_listing: true, ..self.datacenters.requests.quorum_within(READ_TIME) }
     }
 
     fn everywhere(&self) -> Result<Effort, StoreError> {
-        self.datacenters.everywhere(self.local(), READ_TIME)
+        self.datacenters.everywhere(self.datacenters.requests.quorum_within(READ_TIME), READ_TIME)
     }
 
     async fn announce(&self) -> Result<(), StoreError> {
@@ -114,67 +134,53 @@ impl CatchUp<'_> {
         datacenters.record(&entries).await
     }
 
-    /// Whether a shard is assigned to this server. A server with a wrong clock has no grant, and so no shard.
-    fn owns(&self, shard: Shard) -> bool {
-        let servers = self.datacenters.observed().state.servers(self.datacenters.id, self.datacenters.now());
-        let owner = servers.iter().cycle().nth(shard.0 as usize);
-        self.writer.reader.leases.grant().is_some_and(|grant| owner == Some(&grant.actor))
+    /// Looks for gaps in the journal. One server does this for its datacenter, because the cost grows with the servers.
+    async fn check_leases(&self) -> Result<(), StoreError> {
+        let (datacenters, started) = (self.datacenters, self.datacenters.now());
+        let checker = datacenters.observed().state.lease_checker(datacenters.id, started);
+        if self.writer.reader.leases.grant().is_none_or(|grant| checker != Some(grant.actor)) {
+            return Ok(());
+        }
+        if !datacenters.are_reachable() {
+            return datacenters.check_leases(None).await;
+        }
+        let checking = timeout(REQUIRED_READ_TIME, datacenters.check_leases(Some(Replicas::EachQuorum)));
+        checking.await.map_err(|_| StoreError::Unanswered { wanted: 1, had: 0 })??;
+        datacenters.record(&[(Entry::LeasesChecked(datacenters.id), started)]).await
+    }
+
+    /// Fails while entries are deferred, so that a lasting failure is logged.
+    async fn check_failures(&self) -> Result<(), StoreError> {
+        let failure = self.is_first_server().then(|| self.datacenters.status().failures.pop()).flatten();
+        failure.map_or(Ok(()), |failure| Err(StoreError::failed(format!("cannot copy {failure}"))))
+    }
+
+    /// A server with a wrong clock has no grant, and so is never the first.
+    fn is_first_server(&self) -> bool {
+        self.writer.reader.leases.grant().is_some_and(|grant| self.datacenters.is_first_server(grant.actor))
     }
 
     /// The time up to which all writes are complete, and all gaps in the journal are known.
     fn horizon(&self) -> Time {
         let datacenters = self.datacenters;
         let probed = datacenters.observed().last_probe.map(|probe| probe.started).unwrap_or_default();
+        let checked = datacenters.observed().state.get(Entry::LeasesChecked(datacenters.id)).unwrap_or_default();
         let margin = datacenters.bounds.write_deadline + datacenters.bounds.clock_skew_max;
-        earlier(datacenters.now(), datacenters.delay()).min(earlier(probed, margin))
+        earlier(datacenters.now(), datacenters.delay()).min(earlier(probed.min(checked), margin))
     }
 
     fn needs_scan(&self) -> bool {
         self.datacenters.observed().state.needs_scan(self.datacenters.id, self.datacenters.now())
     }
 
-    /// Relays a shard's entries up to the horizon.
-    async fn follow(&self, shard: Shard) -> Result<(), StoreError> {
-        let (datacenters, horizon) = (self.datacenters, self.horizon());
-        while self.owns(shard) && !self.needs_scan() {
-            let cursor = datacenters.observed().state.cursor(datacenters.id, shard);
-            if cursor >= horizon {
-                break;
-            }
-            let (mut pages, end) = Journal::open(shard, cursor, horizon);
-            while let rows @ [_, ..] = &pages.next(&datacenters.requests, self.everywhere()?).await?[..] {
-                let mut hashes = HashSet::new();
-                let mut writes: Vec<_> = rows.iter().filter_map(|row| datacenters.journal.remote_write(row)).collect();
-                writes.retain(|(time, name)| {
-                    let hash = journal::hash_of(name);
-                    self.relayed.get(&hash) < Some(*time) && hashes.insert(hash)
-                });
-                for together in writes.chunks(OBJECTS_TOGETHER) {
-                    let relayed = join_all(together.iter().map(|(_, name)| self.relay(name, horizon))).await;
-                    relayed.into_iter().collect::<Result<(), _>>()?;
-                }
-                let removals: Vec<_> = rows.iter().filter_map(|row| datacenters.journal.remote_removal(row)).collect();
-                for together in removals.chunks(OBJECTS_TOGETHER) {
-                    datacenters.requests.write_all(together, self.local()).await?;
-                }
-            }
-            datacenters.record(&[(Entry::Position(datacenters.id, shard), end)]).await?;
-        }
-        Ok(())
-    }
-
-    /// Brings an object up to date, and announces it in this datacenter's feeds.
-    async fn relay(&self, name: &ObjectName, horizon: Time) -> Result<(), StoreError> {
-        self.reconcile(name).await?;
-        self.writer.changes.append_now(name, self.writer.changes.covers(&name.bucket)).await?;
-        self.relayed.insert(journal::hash_of(name), horizon);
-        Ok(())
-    }
-
     /// Copies an object from the other datacenters, and updates its name and its index entries.
     async fn reconcile(&self, name: &ObjectName) -> Result<(), StoreError> {
         let Writer { reader, names, options, .. } = self.writer;
-        self.datacenters.copy(name, Effort { is_listing: false, ..Effort::LISTING }).await?;
+        let marked = self.datacenters.copy(name, Effort { is_listing: false, ..Effort::LISTING }).await?;
+        if !marked.is_empty() {
+            let (object, requests, effort) = (rows::partition(name), &self.datacenters.copying, self.everywhere()?);
+            try_join_all(marked.iter().map(|row| marked_presence::purge(row, &object, requests, effort))).await?;
+        }
         let found = match reader.find(name, &Selection::values(), false, self.local()).await {
             // Clients that read the object get this error. It must not stop the catch-up of other objects.
             Err(StoreError::Damaged { .. }) => return Ok(()),
@@ -184,7 +190,7 @@ impl CatchUp<'_> {
         for sibling in siblings.iter().filter(|sibling| sibling.is_chunked()) {
             let _only_one = self.large_value.lock().await;
             let chunks = Stream::new(rows::partition(name), rows::chunk_rows(sibling.dot), PAGE_CHUNKS);
-            reader.requests.rows(chunks, self.everywhere()?).await?;
+            reader.requests.repair(chunks, self.everywhere()?).await?;
         }
         if found.cells.iter().any(is_living) {
             names.ensure(name, false, self.local()).await?;
@@ -203,7 +209,7 @@ impl CatchUp<'_> {
     async fn scan(&self) -> Result<(), StoreError> {
         let (datacenters, horizon) = (self.datacenters, self.horizon());
         let gap_end = datacenters.observed().state.gap_end();
-        if !self.owns(Shard(0)) || !self.needs_scan() || horizon < gap_end || !datacenters.are_reachable() {
+        if !self.is_first_server() || !self.needs_scan() || horizon < gap_end || !datacenters.are_reachable() {
             return Ok(());
         }
         tracing::info!("comparing all objects with the other datacenters, because the journal has a gap");
@@ -212,6 +218,7 @@ impl CatchUp<'_> {
         }
         self.scan_unlisted().await?;
         self.scan_indexes().await?;
+        self.scan_keys().await?;
         let positions = journal::shards().map(|shard| (Entry::Position(datacenters.id, shard), horizon));
         let entries: Vec<_> = positions.chain([(Entry::Scanned(datacenters.id), datacenters.now())]).collect();
         self.retry(|| datacenters.record(&entries)).await?;
@@ -267,7 +274,7 @@ impl CatchUp<'_> {
             Ok(true) if self.writer.names.has(name, self.local()).await? => Ok(()),
             Ok(true) => self.reconcile(name).await,
             // The listing has copied the deletion of the object's heads, but not the deletion of its content.
-            Ok(false) => self.datacenters.copy(name, Effort::LISTING).await,
+            Ok(false) => self.datacenters.copy(name, Effort::LISTING).await.map(drop),
             Err(StoreError::Damaged { .. }) => Ok(()),
             Err(error) => Err(error),
         }
@@ -279,20 +286,39 @@ impl CatchUp<'_> {
         loop {
             let (partitions, next) = self.retry(|| self.writer.partitions(Table::Terms, after.clone())).await?;
             for partition in partitions {
-                let stream = Mutex::new(Stream::new(partition, Slice::of(Vec::new()), PAGE_ROWS));
-                let copy_page = || async {
-                    let mut stream = stream.lock().await;
-                    stream.go_on(&self.datacenters.requests, self.everywhere()?).await?;
-                    stream.rows.clear();
-                    Ok(stream.is_ended)
-                };
-                while !self.retry(copy_page).await? {}
+                self.copy_rows(partition, Slice::of(Vec::new())).await?;
             }
             after = next;
             if after.is_none() {
                 return Ok(());
             }
         }
+    }
+
+    /// Copies the idempotency keys from the other datacenters.
+    async fn scan_keys(&self) -> Result<(), StoreError> {
+        let list = || async {
+            let hours = Stream::new(key_rows::hours(), rows::section(KEYS), PAGE_ROWS);
+            self.datacenters.requests.rows(hours, self.everywhere()?).await
+        };
+        for row in self.retry(list).await? {
+            let hour = number_of(&row).cast_signed();
+            let copy = |shard| self.copy_rows(key_rows::partition(hour, shard), rows::section(KEYS));
+            try_join_all((0..key_rows::SHARDS).map(copy)).await?;
+        }
+        Ok(())
+    }
+
+    async fn copy_rows(&self, partition: Partition, rows: Slice) -> Result<(), StoreError> {
+        let stream = Mutex::new(Stream::new(partition, rows, PAGE_ROWS));
+        let copy_page = || async {
+            let mut stream = stream.lock().await;
+            stream.go_on(&self.datacenters.requests, self.everywhere()?).await?;
+            stream.rows.clear();
+            Ok(stream.is_ended)
+        };
+        while !self.retry(copy_page).await? {}
+        Ok(())
     }
 
     /// Deletes the oldest minute of the journal, once every datacenter has read it or its retention has ended.
@@ -303,7 +329,7 @@ impl CatchUp<'_> {
             let state = &datacenters.observed().state;
             (state.get(Entry::Trimmed).or(state.journal_start()), all.map(|id| state.slowest_cursor(id)).min())
         };
-        let Some(minute) = oldest.map(minute_of).filter(|_| self.owns(Shard(0))) else { return Ok(()) };
+        let Some(minute) = oldest.map(minute_of).filter(|_| self.is_first_server()) else { return Ok(()) };
         let needed_from =
             earlier(read_by_all.unwrap_or_default(), TRIM_DELAY).max(earlier(datacenters.now(), journal::RETENTION));
         if start_of(minute + 1) > needed_from {

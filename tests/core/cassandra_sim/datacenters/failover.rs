@@ -1,0 +1,197 @@
+//! Removes and retries in a datacenter that has not caught up with the other.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use super::buckets::Bucket::{Counters, Maps, Siblings};
+use super::buckets::{Items, SHARED_TERM};
+use super::link::Timeouts;
+use super::model::{CAUGHT_UP_AFTER, NOTICED_AFTER};
+use super::network::{EAST, Hints, LATENCY_MS, Network, WEST};
+use super::scenarios::{MINUTE, add, contents, items, start, stop, try_add, two};
+use super::server::{Response, Server};
+
+/// West has replicas, but no server.
+async fn with_standby() -> (Arc<Network>, Arc<Server>) {
+    let (network, east, west) = two(&[Maps, Siblings], true, false).await;
+    stop(west).await;
+    (network, east)
+}
+
+async fn fail_over(network: &Arc<Network>) -> Arc<Server> {
+    sleep(Duration::from_millis(LATENCY_MS.end)).await;
+    network.partition();
+    start(network, WEST).await
+}
+
+async fn update(server: &Server, key: &str, fields: Value) {
+    assert_eq!(server.request("POST", &Maps.key(key), None, &json!({"update": fields})).await.status, 204);
+}
+
+async fn with_fresh_context(server: &Server, method: &str, path: &str, mut body: Value) -> Response {
+    body["context"] = server.get(path).await.body["context"].take();
+    server.request(method, path, None, &body).await
+}
+
+fn members(count: usize) -> Value {
+    json!({"add": (0..count).map(|number| format!("m{number}")).collect::<Vec<_>>()})
+}
+
+#[tokio::test(start_paused = true)]
+async fn removes_disables_and_deletes_take_effect_in_a_standby_datacenter() {
+    let (network, east) = with_standby().await;
+    for (key, filler) in [("small", 1), ("large", 300), ("deleted", 1), ("large-deleted", 300)] {
+        update(&east, key, json!({"roles_set": {"add": ["admin", "staff"]}, "on_flag": "enable", "n_counter": 5}))
+            .await;
+        update(&east, key, json!({"inner_map": {"update": {"x_register": "x", "all_set": members(filler)}}})).await;
+    }
+    add(&east, Siblings, "replaced", 1).await;
+    add(&east, Siblings, "deleted", 2).await;
+
+    let west = fail_over(&network).await;
+    let fields = json!({"roles_set": {"remove": "admin"}, "on_flag": "disable", "n_counter": 1});
+    let removal = json!({"remove": ["inner_map", "n_counter"], "update": fields});
+    let deleted = [Maps.key("deleted"), Maps.key("large-deleted"), Siblings.key("deleted")];
+    for key in ["small", "large"] {
+        assert_eq!(with_fresh_context(&west, "POST", &Maps.key(key), removal.clone()).await.status, 204);
+    }
+    for path in &deleted {
+        assert_eq!(with_fresh_context(&west, "DELETE", path, json!({})).await.status, 204);
+    }
+    with_fresh_context(&west, "PUT", &Siblings.key("replaced"), Siblings.addition(3, false).1).await;
+
+    let check = async |server: &Server| {
+        for key in ["small", "large"] {
+            let expected = json!({"roles_set": ["staff"], "on_flag": false, "n_counter": 1});
+            assert_eq!(server.get(&Maps.key(key)).await.body["value"], expected, "{key}");
+        }
+        for path in &deleted {
+            assert_eq!(server.get(path).await.status, 404, "{path}");
+        }
+        assert_eq!(items(server, Siblings, "replaced").await, [3].into());
+        assert_eq!(Maps.listing(server).await.unwrap(), contents(&[("small", &[]), ("large", &[])]));
+    };
+    check(&west).await;
+    network.heal(Hints::LOST);
+    sleep(MINUTE).await;
+    for server in [east, west] {
+        check(&server).await;
+        assert_eq!(Siblings.index(&server).await.unwrap(), contents(&[("replaced", &[SHARED_TERM, 3])]));
+    }
+    let state = network.state();
+    let mut partitions = state.replicas[EAST].partitions.iter();
+    let (_, data) = partitions.find(|(partition, _)| format!("{partition:?}").contains("large-deleted")).unwrap();
+    assert_eq!(data.rows(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_earlier_write_that_had_not_arrived_survives_a_remove_and_can_be_removed_later() {
+    let (network, east) = with_standby().await;
+    let removals = [
+        (Maps, "field", "POST", json!({"remove": "items_set"})),
+        (Maps, "map", "DELETE", json!({})),
+        (Siblings, "value", "DELETE", json!({})),
+    ];
+    network.partition();
+    for item in [1, 2] {
+        for (bucket, key, ..) in &removals {
+            add(&east, *bucket, key, item).await;
+        }
+        network.heal(Hints::LOST);
+    }
+    let west = fail_over(&network).await;
+    for (bucket, key, method, body) in &removals {
+        assert_eq!(items(&west, *bucket, key).await, [2].into(), "{key}");
+        with_fresh_context(&west, method, &bucket.key(key), body.clone()).await;
+        assert_eq!(items(&west, *bucket, key).await, Items::new(), "{key}");
+    }
+    network.heal(Hints::LOST);
+    sleep(MINUTE).await;
+    for server in [&east, &west] {
+        assert_eq!(Maps.snapshot(server).await.unwrap(), contents(&[("field", &[1]), ("map", &[1])]));
+        assert_eq!(Siblings.index(server).await.unwrap(), contents(&[("value", &[SHARED_TERM, 1])]));
+    }
+    for (bucket, key, method, body) in &removals {
+        assert_eq!(west.request(method, &bucket.key(key), None, body).await.status, 204);
+        assert_eq!(items(&west, *bucket, key).await, Items::new(), "{key}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_arrives_between_the_read_and_the_remove_survives() {
+    let (network, east) = with_standby().await;
+    network.partition();
+    add(&east, Maps, "k", 1).await;
+    network.heal(Hints::LOST);
+    add(&east, Maps, "k", 2).await;
+    let west = fail_over(&network).await;
+    let context = west.get(&Maps.key("k")).await.body["context"].take();
+    network.repair();
+    let fields = json!({"items_set": {"remove": ["1", "2"]}, "writes_counter": 7});
+    let removal = json!({"remove": "writes_counter", "update": fields, "context": context});
+    for server in [west, east] {
+        assert_eq!(server.request("POST", &Maps.key("k"), None, &removal).await.status, 204);
+        assert_eq!(server.get(&Maps.key("k")).await.body["value"], json!({"items_set": ["1"], "writes_counter": 7}));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_remove_is_refused_if_its_context_cannot_list_what_was_shown() {
+    let ((network, east), path) = (with_standby().await, Maps.key("k"));
+    update(&east, "k", json!({"all_set": members(1_001)})).await;
+    let west = fail_over(&network).await;
+    update(&west, "k", json!({"all_set": {"add": "local"}})).await;
+    let removal = |member: &str| json!({"update": {"all_set": {"remove": member}}});
+    for (method, body) in [("POST", removal("m0")), ("POST", json!({"remove": "all_set"})), ("DELETE", json!({}))] {
+        let refusal = with_fresh_context(&west, method, &path, body).await;
+        assert_eq!(refusal.body["code"], "unavailable");
+        assert!(refusal.body["detail"].as_str().unwrap().contains("had not caught up"), "{refusal:?}");
+    }
+    assert_eq!(with_fresh_context(&west, "POST", &path, removal("local")).await.status, 204);
+    network.heal(Hints::LOST);
+    sleep(NOTICED_AFTER).await;
+    assert_eq!(with_fresh_context(&west, "POST", &path, removal("m1")).await.status, 204);
+    assert_eq!(west.get(&path).await.body["value"]["all_set"].as_array().unwrap().len(), 1_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_counts_once_in_a_datacenter_that_has_caught_up() {
+    let (network, east, west) = two(&[Counters], true, false).await;
+    network.partition();
+    add(&east, Counters, "1", 1).await;
+    east.link.controls().timeouts = Timeouts::Objects;
+    for item in 2..8 {
+        assert_eq!(try_add(&east, Counters, &item.to_string(), item).await.body["code"], "uncertain");
+    }
+    east.link.controls().timeouts = Timeouts::None;
+    network.heal(Hints::LOST);
+    sleep(CAUGHT_UP_AFTER).await;
+
+    network.partition();
+    add(&west, Counters, "1", 1).await;
+    assert_eq!(try_add(&west, Counters, "2", 2).await.body["code"], "uncertain", "only East can know the outcome");
+    network.heal(Hints::LOST);
+    sleep(NOTICED_AFTER).await;
+    for item in 1..8 {
+        let key = item.to_string();
+        add(&west, Counters, &key, item).await;
+        assert_eq!(west.get(&Counters.key(&key)).await.body["value"]["writes_counter"], 1, "{item}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_conditional_write_that_is_sent_to_both_datacenters_counts_once() {
+    let ((_network, east, west), path) = (two(&[Maps], true, false).await, Maps.key("k"));
+    update(&east, "k", json!({"left_counter": 100})).await;
+    let sale = json!({"require": [{"field": "left_counter", "at_least": 1}], "update": {"left_counter": -1}});
+    for number in 0..10 {
+        let key = format!("Idempotency-Key: {number}");
+        let buy = async |server: &Server| server.request("POST", &path, Some(&key), &sale).await.status;
+        assert_eq!(tokio::join!(buy(&east), buy(&west)), (204, 204));
+    }
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(west.get(&path).await.body["value"]["left_counter"], 90);
+}
