@@ -132,7 +132,7 @@ case $1 in
             tests/support/cargo_test.sh --test whole -- failover::{random_schedules,failover_and_failback} ;;
     datacenters) in_datacenters datacenters::partitions_lose_nothing ;;
     datacenters-operations)
-        in_datacenters datacenters::{cut_off,operations}:: --skip an_earlier_release --skip a_lost_datacenter
+        in_datacenters datacenters::{catch_up,cut_off,operations}:: --skip an_earlier_release --skip a_lost_datacenter
         in_datacenters --ignored datacenters::operations::a_lost_datacenter ;;
     # tests/long.sh builds the earlier releases.
     datacenters-upgrade) tests/long.sh datacenters_upgrade ;;

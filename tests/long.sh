@@ -16,7 +16,7 @@
 #   consistent 10,000 increments of one strongly consistent key, by eight clients at two servers (OMBAK_TEST_REQUESTS)
 #   retries    100,000 increments with idempotency keys through lost answers and kills, and 10,000 at two servers over Cassandra
 #   cassandra  kill -9 and SIGSTOP of two servers over Cassandra, under 64 connections, four parts of 20 s (OMBAK_TEST_SECONDS)
-#   histories  20,000 histories of servers over the simulated Cassandra (OMBAK_SEEDS)
+#   histories  20,000 histories of servers over the simulated Cassandra, and 10,000 with two datacenters (OMBAK_SEEDS)
 #   limits     the limits of docs/reference/limits.md at their full size, and the sweep after a crash, on one node, with times
 #   nodes      starts and requests over three Cassandra nodes, of which some are killed or stopped
 #   faults     each fault of three nodes of Cassandra and three servers, 5 rounds (OMBAK_FAULT_ROUNDS). It builds 0.2.0 to 0.4.0
@@ -128,7 +128,10 @@ cassandra() {
     OMBAK_TEST_SECONDS=${OMBAK_TEST_SECONDS:-20} tests/cassandra/with.sh \
         tests/support/cargo_test.sh --release --test cassandra -- --nocapture disasters::
 }
-histories() { OMBAK_SEEDS=${OMBAK_SEEDS:-0..20000} run core cassandra_sim::nothing_acknowledged; }
+histories() {
+    OMBAK_SEEDS=${OMBAK_SEEDS:-0..20000} run core cassandra_sim::nothing_acknowledged &&
+        OMBAK_SEEDS=${OMBAK_SEEDS:-0..10000} run core cassandra_sim::datacenters::random_histories
+}
 limits() {
     OMBAK_TEST_FULL_SIZE=1 tests/cassandra/with.sh \
         tests/support/cargo_test.sh --release --test cassandra -- --nocapture --test-threads 1 limits:: sweep::

@@ -52,6 +52,12 @@ fn metrics_show(place: &Place, unreachable: f64, is_expected_lag: impl Fn(f64) -
     )
 }
 
+/// Whether a server reports that it has all writes up to a time.
+pub fn has_caught_up(place: &Place, time: Instant) -> Outcome {
+    let lag_max = time.elapsed().as_secs_f64() - LAG_MARGIN_SECONDS;
+    metrics_show(place, 0.0, |lag| lag < lag_max)
+}
+
 fn check_model(cluster: &Cluster, family: Family, read: Read, view: &View) {
     let model = cluster.load.model();
     for key in model.keys(family) {
@@ -102,15 +108,14 @@ fn wait_for_replication(cluster: &Cluster) {
     let (began, servers) = (Instant::now(), &cluster.servers);
     for (server, place) in servers.addresses.running() {
         let other = SIDE_OF[server].other();
-        let has_caught_up = || {
+        let reports_arrival = || {
             if servers.addresses.on(other).is_empty() {
                 return status_shows(servers, server, 0, "");
             }
-            let lag_max = began.elapsed().as_secs_f64() - LAG_MARGIN_SECONDS;
-            metrics_show(&place, 0.0, |lag| lag < lag_max)?;
+            has_caught_up(&place, began)?;
             status_shows(servers, server, 0, &format!("datacenter {other}: reachable"))
         };
-        cluster.load.violations.add_failure("a server does not report catching up", eventually(began, has_caught_up));
+        cluster.load.violations.add_failure("a server does not report catching up", eventually(began, reports_arrival));
     }
     cluster.load.model().replicated_until = began;
     trace(format!("waited {:.0?} for replication", began.elapsed()));

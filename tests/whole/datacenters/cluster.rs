@@ -19,6 +19,7 @@ use crate::conductor::End;
 use crate::failover::trace;
 use crate::program::Place;
 use crate::settings::SETTINGS;
+use crate::support::ombak;
 
 pub struct Cluster {
     clients: Clients,
@@ -62,6 +63,7 @@ impl Cluster {
         families.iter().for_each(|family| create_type(&servers, *family));
         servers.start(2).unwrap();
         let (load, mut random) = (Load::new(servers.addresses.clone()), Rng::with_seed(SETTINGS.seed));
+        load.model().has_old_servers = servers.programs[0] != ombak().get_program();
         let mut cluster = Self {
             clients: Clients::default(),
             renewing_clients: load.start(&[Family::ExpiringMaps], &mut random),

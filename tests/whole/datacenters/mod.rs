@@ -3,6 +3,7 @@
 //! Every read is checked against the [`model`]. The other [`checks`] run during and after each partition. The tests need
 //! the nodes of `tests/cassandra/wan/with.sh`; `.ci/run datacenters` starts them.
 
+mod catch_up;
 mod checks;
 mod cluster;
 mod cut_off;

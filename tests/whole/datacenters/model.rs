@@ -97,6 +97,7 @@ struct Write {
     status: Status,
     /// The value of [`Model::replicated_until`] when the context was requested.
     replicated_until: Instant,
+    has_old_servers: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -126,10 +127,11 @@ impl Write {
         matches!(self.operation, Add | Create | Replace | Swap)
     }
 
-    /// A context may omit the other side's recent writes, and a map that has changed since the read is not deleted.
+    /// A map that has changed since the read is not deleted. Contexts of release 0.4.0 omit recent remote writes.
     fn must_remove(&self, shown: &Write, family: Family) -> bool {
         let read = Read { side: self.side, sent: self.sent, replicated_until: self.replicated_until };
-        family != Family::DeletedMaps && read.must_reflect(shown)
+        family != Family::DeletedMaps
+            && (read.must_reflect(shown) || (shown.side != self.side && !self.has_old_servers))
     }
 }
 
@@ -138,11 +140,12 @@ pub struct Model {
     histories: BTreeMap<(Family, u64), Vec<Write>>,
     /// Both sides must have every write that was acknowledged before this time.
     pub replicated_until: Instant,
+    pub has_old_servers: bool,
 }
 
 impl Model {
     pub fn new() -> Self {
-        Self { histories: BTreeMap::new(), replicated_until: Instant::now() }
+        Self { histories: BTreeMap::new(), replicated_until: Instant::now(), has_old_servers: false }
     }
 
     pub fn keys(&self, family: Family) -> Vec<u64> {
@@ -161,7 +164,16 @@ impl Model {
     pub fn begin_write(&mut self, object: (Family, u64), operation: Operation, read: Read, shown: Content) -> usize {
         let (Read { side, replicated_until, .. }, sent, status) = (read, Instant::now(), Status::Unknown);
         let history = self.histories.entry(object).or_default();
-        history.push(Write { side, operation, shown: shown.marks, sent, ended: None, status, replicated_until });
+        history.push(Write {
+            side,
+            operation,
+            shown: shown.marks,
+            sent,
+            ended: None,
+            status,
+            replicated_until,
+            has_old_servers: self.has_old_servers,
+        });
         history.len() - 1
     }
 

@@ -2,15 +2,19 @@
 
 use std::time::{Duration, Instant};
 
-use super::checks::{eventually, status_shows};
+use serde_json::json;
+
+use super::checks::{eventually, has_caught_up, status_shows};
 use super::cluster::Cluster;
 use super::model::Family;
 use super::partitions::{Hints, Partition};
 use super::servers::{SIDE_OF, Servers};
 use super::wan::{self, Side};
 use super::{all_families, with_datacenters};
+use crate::clients::http::{Http, JSON};
 use crate::conductor::End;
 use crate::jobs::health::Metrics;
+use crate::program::Place;
 use crate::support::{ombak, skip};
 
 const PARTITION: Partition = Partition { seconds: 25, hints: Hints::Late, restarts: &[] };
@@ -33,8 +37,49 @@ fn an_earlier_release_is_upgraded_one_server_at_a_time() {
             cluster.restart(server, End::Stop);
         }
         cluster.compare();
+        cluster.load.model().has_old_servers = false;
         PARTITION.begin(&mut cluster);
         PARTITION.heal(&mut cluster);
+        cluster.finish();
+    });
+}
+
+#[test]
+fn a_standby_datacenter_starts_its_first_server_during_a_partition() {
+    let path = |key: &str| format!("/v1/types/maps/buckets/users/keys/{key}");
+    let get = |place: &Place, key: &str| Http::open(place).unwrap().get(&path(key)).unwrap().json_or_null().unwrap();
+    let send = |place: &Place, method: &str, key: &str, body: serde_json::Value| {
+        Http::open(place).unwrap().call(method, &path(key), JSON, body.to_string().as_bytes()).unwrap().ok().unwrap();
+    };
+    let expect_removed = |place: &Place| {
+        assert_eq!(get(place, "ann")["value"], json!({"roles_set": ["staff"], "on_flag": false}));
+        assert_eq!(get(place, "bob"), json!(null));
+    };
+    with_datacenters(|| {
+        let mut cluster = Cluster::start_in_the_east(Servers::new("standby"), &Family::UNCONDITIONAL);
+        let east = cluster.servers.addresses.of(0).unwrap();
+        for key in ["ann", "bob"] {
+            let fields = json!({"roles_set": {"add": ["admin", "staff"]}, "on_flag": "enable", "n_counter": 5});
+            send(&east, "POST", key, json!({"update": fields}));
+        }
+        cluster.run_for(Duration::from_secs(10));
+
+        wan::partition();
+        cluster.servers.start(1).unwrap();
+        let west = cluster.servers.addresses.of(1).unwrap();
+        let [ann, bob] = ["ann", "bob"].map(|key| get(&west, key)["context"].as_str().unwrap().to_owned());
+        let fields = json!({"roles_set": {"remove": "admin"}, "on_flag": "disable"});
+        send(&west, "POST", "ann", json!({"remove": "n_counter", "update": fields, "context": ann}));
+        send(&west, "DELETE", "bob", json!({"context": bob}));
+        expect_removed(&west);
+        cluster.run_for(Duration::from_secs(15));
+
+        wan::heal();
+        let healed = Instant::now();
+        for place in [east, west] {
+            eventually(healed, || has_caught_up(&place, healed)).unwrap();
+            expect_removed(&place);
+        }
         cluster.finish();
     });
 }

@@ -39,6 +39,8 @@ pub struct Servers {
     pub dir: PathBuf,
     pub programs: [OsString; 3],
     pub addresses: Arc<Addresses>,
+    /// The port of a proxy in front of each node.
+    pub cql_port: Option<&'static str>,
     settings: Vec<(String, OsString)>,
     running: [Option<Server>; 3],
 }
@@ -50,7 +52,15 @@ impl Servers {
         let dir = wan::work_dir().unwrap().join(&keyspace);
         fs::create_dir(&dir).unwrap();
         let programs = SIDE_OF.map(|_| ombak().get_program().to_owned());
-        Self { keyspace, dir, programs, addresses: Arc::default(), settings: Vec::new(), running: Default::default() }
+        Self {
+            keyspace,
+            dir,
+            programs,
+            addresses: Arc::default(),
+            cql_port: None,
+            settings: Vec::new(),
+            running: Default::default(),
+        }
     }
 
     /// Sets a configuration key for later starts and commands.
@@ -66,7 +76,7 @@ impl Servers {
         let mut command = SIDE_OF[server].enter();
         command.arg(&self.programs[server]).arg("--data-dir").arg(self.data_dir(server)).args(arguments);
         command.env("OMBAK_CASSANDRA_KEYSPACE", &self.keyspace).env("OMBAK_CASSANDRA_DATACENTERS", "local");
-        command.envs(self.settings.iter().cloned());
+        command.envs(self.settings.iter().cloned()).envs(self.cql_port.map(|port| ("CASSANDRA_CQL_PORT", port)));
         command
     }
 
