@@ -58,8 +58,8 @@ impl SearchFeed<'_> {
         self.log.latest()
     }
 
-    /// Returns a position that covers every write to an index that any server acknowledged before this call. Waits until
-    /// the feed can be read up to that position.
+    /// Returns a position that covers every write to an index that any server acknowledged before this call. Waits
+    /// until the feed can be read up to that position.
     ///
     /// # Errors
     /// When another datacenter is unreachable or far ahead of this one, or the feed cannot be read.

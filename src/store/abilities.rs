@@ -107,7 +107,7 @@ pub(crate) trait OtherDatacenters: Sync {
     fn replicate<'a>(&'a self, name: &'a ObjectName, demand: Demand) -> StoreFuture<'a, ()>;
 
     /// Waits until every write to the selected bucket types that another datacenter acknowledged before this call has
-    /// arrived and has its feed entries. Returns false as soon as those types [are behind](DatacenterStatus::is_behind).
+    /// arrived and has its feed entries. Returns false once those types [are behind](DatacenterStatus::is_behind).
     fn wait_for_writes<'a>(&'a self, is_selected: &'a (dyn Fn(&Bytes) -> bool + Sync)) -> BoxFuture<'a, bool>;
 
     /// The time up to which reads of an object include the acknowledged writes of all datacenters.

@@ -272,8 +272,8 @@ impl RecordKeeper {
     /// Writes a record if the records have the version `since`, and raises it. Returns `false` only if the records have
     /// nothing of the change, and never will.
     ///
-    /// Transactions and serial reads that compete for long time out. Then the records tell the outcome, unless others may
-    /// have changed this record again. `before` has the records of the version `since`.
+    /// Transactions and serial reads that compete for long time out. Then the records tell the outcome, unless others
+    /// may have changed this record again. `before` has the records of the version `since`.
     async fn put_since(
         &self,
         since: u64,

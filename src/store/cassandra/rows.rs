@@ -2,7 +2,7 @@
 //!
 //! | section | place | value | record |
 //! |---|---|---|---|
-//! | 0, heads | `00` | how many rows the write put, what its server knew, and its ticket | a [mark](super::marked_presence) |
+//! | 0, heads | `00` | how many rows the write put, what its server knew, and its ticket | a mark |
 //! | 1, siblings | a time | the value, if it is small | metadata, and what the put replaced |
 //! | 2, content | path and element | the payload | a mark, in presence rows |
 //! | 3, chunks | the time of the sibling, and a number | a piece of its value | |

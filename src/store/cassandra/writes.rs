@@ -96,7 +96,7 @@ struct Write {
     is_shown: bool,
     has_key: bool,
     effort: Effort,
-    /// The effort for names and index entries. They always need a quorum, because reads of the object do not repair them.
+    /// The effort for names and index entries. They need a quorum, because reads of the object do not repair them.
     elsewhere: Effort,
 }
 

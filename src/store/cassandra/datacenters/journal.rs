@@ -27,7 +27,7 @@ const LANES_PER_SHARD: usize = 8;
 pub(super) const LANES: usize = SHARDS as usize * LANES_PER_SHARD;
 const PAGE_ROWS: usize = 4_096;
 const WRITTEN_TOGETHER: usize = 256;
-/// Follows the hour in the entry of an idempotency key. No removal has these bytes there, so release 0.4.0 skips the entry.
+/// Follows the hour in the entry of an idempotency key. No removal has these bytes there, so release 0.4.0 skips it.
 const KEY_TAG: [u8; 2] = [1, 0xff];
 /// Ends the place of a deferred entry.
 const DEFERRED: &[u8] = &[1];
