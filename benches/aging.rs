@@ -1,6 +1,6 @@
 //! Measures the server's CPU time for updates and fetches of long-lived maps. It needs Linux.
 //!
-//! `cargo bench --bench aging` runs everything; `-- patterns`, `backlog`, `rewrites` or `restarts` selects one part.
+//! `cargo bench --bench aging` runs everything; `-- patterns`, `backlog`, `rewrites`, `restarts` or `wide` selects one part.
 //! `OMBAK_UPDATES` sets the age of the old maps (default: 100,000), and `OMBAK_TEST_PROGRAM` selects another server.
 //! `patterns` also runs under `tests/cassandra/with.sh`, and then reports elapsed time.
 
@@ -11,7 +11,7 @@ use std::{fs, iter, thread};
 use ombak::message::generated::map_field::MapFieldType;
 use ombak::message::{Reply, Request};
 
-use requests::{fetch, field, in_counter, in_map, in_set, map, put, update};
+use requests::{change_numbers, fetch, field, in_counter, in_map, in_set, map, put, update};
 use support::{Server, cluster_env, setting};
 
 #[path = "../tests/support/requests.rs"]
@@ -25,8 +25,8 @@ const SAMPLES: u64 = 300;
 
 fn main() {
     let wanted = std::env::args().skip(1).find(|argument| !argument.starts_with('-'));
-    let parts: [(&str, fn()); 4] =
-        [("patterns", patterns), ("backlog", backlog), ("rewrites", rewrites), ("restarts", restarts)];
+    let parts: [(&str, fn()); 5] =
+        [("patterns", patterns), ("backlog", backlog), ("rewrites", rewrites), ("restarts", restarts), ("wide", wide)];
     parts.iter().filter(|(name, _)| wanted.as_deref().is_none_or(|it| it == *name)).for_each(|(_, part)| part());
 }
 
@@ -53,9 +53,7 @@ fn fetch_cost(server: &Server) -> u64 {
 }
 
 fn change_set(name: &str, adds: Range<u64>, removes: Range<u64>) -> Request {
-    let names = [adds, removes].map(|numbers| numbers.map(|number| format!("{number:012}")).collect::<Vec<_>>());
-    let [adds, removes] = names.each_ref().map(|names| names.iter().map(String::as_str).collect::<Vec<_>>());
-    update("maps", "k", map(&[], &[in_set(name, &adds, &removes)]))
+    update("maps", "k", map(&[], &[change_numbers(name, adds, removes)]))
 }
 
 fn advance_queue(first: u64, length: u64) -> Request {
@@ -141,5 +139,16 @@ fn restarts() {
         cost(&server, [change_set("s", 0..200, 0..0)]);
         server.signal("TERM");
         server.wait();
+    }
+}
+
+/// From 1,024 members on, an update sorts the members of a set in another way. The cost should not jump there.
+fn wide() {
+    for count in [1023, 1024] {
+        let names: Vec<_> = (0..count).map(|number| format!("{number:04}")).collect();
+        let names: Vec<_> = names.iter().map(String::as_str).collect();
+        let sets: Vec<_> = names[..195].iter().map(|name| in_set(name, &names, &[])).collect();
+        let us = cost(&Server::start_with(ENV), [update("maps", "k", map(&[], &sets))]);
+        println!("one update of 195 sets with {count} members each: {us} µs");
     }
 }

@@ -1,6 +1,8 @@
 //! Makes requests of the generated types. The arguments are the fields that matter to tests.
 #![allow(dead_code, reason = "each test binary uses its part")]
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use ombak::message::Request;
 use ombak::message::generated::map_field::MapFieldType;
@@ -70,6 +72,12 @@ pub fn in_counter(name: &str, increment: i64) -> MapUpdate {
 
 pub fn in_set(name: &str, adds: &[&str], removes: &[&str]) -> MapUpdate {
     MapUpdate { set_op: Some(set_op(adds, removes)), ..update_of(name, MapFieldType::Set) }
+}
+
+/// Changes a set whose members are numbers, padded so that they sort by value.
+pub fn change_numbers(name: &str, adds: Range<u64>, removes: Range<u64>) -> MapUpdate {
+    let [adds, removes] = [adds, removes].map(|numbers| numbers.map(|number| format!("{number:012}").into()).collect());
+    MapUpdate { set_op: Some(SetOp { adds, removes }), ..in_set(name, &[], &[]) }
 }
 
 pub fn in_register(name: &str, value: &str) -> MapUpdate {

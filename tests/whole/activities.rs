@@ -9,8 +9,8 @@ use crate::clients::{Door, Outcome, atomix, cli, pbc, python, riak_http, v1};
 use crate::conductor::End;
 use crate::disk;
 use crate::jobs::{
-    Job, administration, batches, changes, consistent, copies, import, monitors, parts, properties, queries, readers,
-    sales, search, space, watches,
+    Job, administration, batches, changes, consistent, copies, import, monitors, parts, properties, queries, queues,
+    readers, sales, search, space, watches,
 };
 use crate::ledger::{Family, Rhythm, TIMED};
 use crate::model::{MIB, Shape};
@@ -118,6 +118,7 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
         entry("mapreduce", Job(job(2000, queries::map_reduce)), "RpbMapRedReq, route mapred"),
         entry("parts", Job(job(1000, parts::read)),
             "GET KEY/value, GET KEY/fields, GET KEY/members, GET KEY/members/{member}, GET KEY/count, ombak inspect"),
+        entry("queues", Job(job(2000, queues::drain)), ""),
         entry("crowds", Job(job(4000, readers::crowd)), ""),
         entry("slow-readers", Job(job(4000, readers::slow)), ""),
         entry("pagers", Job(job(3000, readers::pagers)), ""),

@@ -535,6 +535,19 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn changing_one_bucket_does_not_rebuild_the_feeds_of_others() {
+        let (store, buckets) = buckets().await;
+        let [first, second] = ["first", "second"].map(|name| BucketName::new(None, name.into()));
+        let with_feed = || change(&[Property::Other("changes_retention_ms".into(), "60000".into())]);
+        buckets.set_props(first.clone(), with_feed()).await.unwrap();
+        let before = buckets.feeds();
+        buckets.set_props(second, with_feed()).await.unwrap();
+        let after = buckets.feeds();
+        assert!(std::ptr::eq(&before.buckets[&first], &after.buckets[&first]));
+        assert_eq!(after.buckets, load(store).await.unwrap().feeds().buckets);
+    }
+
+    #[tokio::test]
     async fn a_type_is_unknown_until_it_is_active() {
         let (_, buckets) = buckets().await;
         buckets.create_type("t".into(), change(&[])).await.unwrap();

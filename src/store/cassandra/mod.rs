@@ -30,6 +30,7 @@ pub mod attempts;
 mod change_log;
 mod change_rows;
 mod check;
+mod churn;
 mod claims;
 mod cleaner;
 mod clock;

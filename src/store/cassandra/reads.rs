@@ -391,11 +391,13 @@ impl Reader {
         let Some(last_section) = selections.iter().map(section).max() else { return Ok(Found::default()) };
         let partition = rows::partition(name);
         let arrived = self.datacenters.as_ref().map(|datacenters| datacenters.arrived(name));
-        let (rows, is_whole) = if last_section == CONTENT {
+        let content = SelectedContent::of(selections);
+        let skips_tombstones = || content.paths.is_empty() && self.requests.churn.is_high(&partition);
+        let (rows, is_whole) = if last_section == CONTENT && !skips_tombstones() {
             let first = self.first_rows(&partition, effort).await?;
             (first.rows, first.is_whole)
         } else {
-            (self.rows(name, rows::sections_to(last_section), effort).await?, true)
+            (self.rows(name, rows::sections_to(last_section.min(SIBLINGS)), effort).await?, last_section != CONTENT)
         };
         let asks_for_siblings = selections.iter().any(|selection| section(selection) == SIBLINGS);
         let siblings = match rows::siblings(&rows)? {
@@ -404,7 +406,7 @@ impl Reader {
             siblings => Some(siblings),
         };
         let mut cells: Vec<Cell> = siblings.iter().flatten().map(StoredSibling::cell).collect();
-        let content = SelectedContent::of(selections);
+
         for row in rows.iter().filter(|row| row.section == HEADS || (is_whole && content.may_have(row))) {
             cells.push(rows::cell(row)?);
         }

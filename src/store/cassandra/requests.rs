@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::churn::Churn;
 use super::clock::{Clock, later, until};
 use super::counters::Counters;
 use super::database::{
@@ -80,6 +81,7 @@ pub(super) struct Requests {
     /// A request is not repeated in this time before its deadline.
     last_moment: Duration,
     heavy: HeavyPartitions,
+    pub(super) churn: Churn,
 }
 
 impl Requests {
@@ -97,6 +99,7 @@ impl Requests {
             of_listings: Semaphore::new(under_way_max.div_ceil(LISTINGS_SHARE)),
             last_moment,
             heavy: HeavyPartitions::new(),
+            churn: Churn::new(),
         }
     }
 
@@ -144,6 +147,7 @@ impl Requests {
             let _room = self.room(effort).await?;
             let Err(error) = self.database.write(mutation, effort.consistency, self.time_left(effort)).await else {
                 work::note_written(mutation.changes.len() as u64);
+                self.churn.record(mutation);
                 return Ok(());
             };
             attempts += 1;

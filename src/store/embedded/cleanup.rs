@@ -71,12 +71,12 @@ impl Cleanup {
     fn of(view: &TreeView, row: Bytes, waste: Waste) -> Option<Self> {
         let value = view.get(&row).ok()??;
         let from = Header::of_row(&value).ok()?.spread_data_type()?;
-        let whole = row_value::split(&value).ok()?.0.map(Bytes::copy_from_slice);
+        let name = row_value::key_of(row, &value).ok()?;
         let ids = CopyIds { from, to: from.with_suffix(getrandom::u32().ok()?) };
         if ids.to == from || has_sweeps(view, ids.to).ok()? {
             return None;
         }
-        Some(Self { name: RowKey { row, whole }, ids, waste, phase: Phase::Count(Counts::default()), after: None })
+        Some(Self { name, ids, waste, phase: Phase::Count(Counts::default()), after: None })
     }
 
     /// Does one step. The memtable must not have been frozen since `view` was taken.
@@ -146,7 +146,8 @@ impl Cleanup {
         for (source, value) in self.next_page(commits, view, table)?.rows {
             copies.push((self.ids.copy_row(&source, value)?, source));
         }
-        let has_room = commits.long_keys.has_room(&commits.tree, copies.iter().map(|(_, key)| key.len()));
+        let has_room = commits.long_keys.has_room(&commits.tree, copies.iter().map(|(_, key)| key.len()))
+            && commits.space().admit_compaction(0).is_ok();
         let queue = commits.queue();
         if queue.copy.is_none() || !has_room {
             return Ok(self.postpone(commits, self.waste.rows()));

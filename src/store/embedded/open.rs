@@ -82,8 +82,15 @@ impl EmbeddedStore {
         let is_copy = server.is_some() && known_actor.is_some() && identity::is_copy(&dir);
         let actor = known_actor.filter(|_| !is_copy).unwrap_or(options.new_actor);
         backlog.iter().for_each(|backlog| backlog.recover());
-        let replayed =
-            replay(&tree, recovered, held, options.rows, options.unflushed_size_bytes_max, backlog.as_deref());
+        let replayed = replay(
+            &tree,
+            recovered,
+            held,
+            known_actor,
+            options.rows,
+            options.unflushed_size_bytes_max,
+            backlog.as_deref(),
+        );
         let Replayed { last: position, left_out, disk_full, unflushed, .. } = replayed.map_err(unreadable)?;
         backlog.iter().for_each(|backlog| backlog.resume(position));
         let issued_before = metadata::clock_bound(&tree.view()).map_err(damaged)?;

@@ -25,7 +25,7 @@ use super::tree::merges::NEW_RUNS_MERGED;
 use super::tree::view::{Range, View};
 use super::{maps, metadata, prepare, row_key, row_value};
 use crate::domain::atomix::{MapKey, Numbers};
-use crate::domain::dot::Time;
+use crate::domain::dot::{ActorId, Time};
 use crate::store::maps::MapDelta;
 use crate::support::receipt::StoreError;
 use crate::support::receipt::watermark::LogPosition;
@@ -45,7 +45,8 @@ pub(super) struct Replayed {
 }
 
 /// Applies the entries after `held`, the position up to which the tables are complete. If there are any, the tables
-/// have them durably when this returns, and note that there is no log, unless the disk is full.
+/// have them durably when this returns, and note that there is no log, unless the disk is full. The writes of `actor`
+/// raise the bound of the clock.
 ///
 /// # Errors
 /// When the log cannot be read, or when the tables fail.
@@ -53,12 +54,13 @@ pub(super) fn replay(
     tree: &Tree,
     mut recovered: Recovered,
     held: LogPosition,
+    actor: Option<ActorId>,
     limits: RowLimits,
     unflushed_size_bytes_max: usize,
     backlog: Option<&Backlog>,
 ) -> Result<Replayed, LogError> {
     let mut replayed = Replayed { last: held, left_out: 0, disk_full: None, unflushed: None, last_time: Time(0) };
-    let actor = metadata::actor(&tree.view()).unwrap_or_default();
+
     let (mut active, mut chunks) = (tree.active(), OpenChunks::default());
     let is_any_made = retry_deferred(tree, held, limits, &mut replayed.left_out)?;
     while let Some((position, entry)) = recovered.next()? {
@@ -105,7 +107,7 @@ impl Replayed {
         is_last: bool,
     ) -> Result<(), StoreError> {
         // The log of a server has writes beyond the stored bound of its clock.
-        if (Time(1)..self.last_time).contains(&metadata::clock_bound(&tree.view()).unwrap_or_default()) {
+        if self.last_time > Time(0) && (Time(1)..self.last_time).contains(&metadata::clock_bound(&tree.view())?) {
             tree.write(active, metadata::with_clock_bound(self.last_time), self.last);
         }
         if self.disk_full.is_none() {

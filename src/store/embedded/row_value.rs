@@ -51,6 +51,11 @@ pub(super) fn open(row: &Bytes, value: Bytes) -> Result<(Bytes, Bytes), StoreErr
     Ok((whole, content(value)?))
 }
 
+/// The key with which a row was written.
+pub(super) fn key_of(row: Bytes, value: &[u8]) -> Result<RowKey, StoreError> {
+    Ok(RowKey { row, whole: split(value)?.0.map(Bytes::copy_from_slice) })
+}
+
 /// The value of a row without the version, for a caller that knows the key. This is cheaper, since it copies no key.
 ///
 /// # Errors

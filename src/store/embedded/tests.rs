@@ -654,7 +654,8 @@ impl Bench {
         let held = self.position;
         log.append(&mut frame, LogPosition(held.0 + 1)).unwrap();
         let recovered = log::recover(dir.path(), held, ExpectedLog::Named(5)).unwrap();
-        replay(&self.tree, recovered, held, LIMITS, usize::MAX, None).inspect(|replayed| self.position = replayed.last)
+        replay(&self.tree, recovered, held, None, LIMITS, usize::MAX, None)
+            .inspect(|replayed| self.position = replayed.last)
     }
 }
 

@@ -72,6 +72,23 @@ async fn an_update_of_a_set_costs_the_same_at_any_size() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_update_stops_scanning_an_object_from_which_many_different_members_were_removed() {
+    for (step, is_scanned) in [(0, true), (100, false)] {
+        let (world, server) = start().await;
+        add(&world, &server, 9000, 9010).await;
+        for from in (0..20).map(|round| round * step) {
+            add(&world, &server, from, from + 100).await;
+            let removes = members(from, from + 100);
+            world.update(&server, set(SetOperation { adds: Vec::new(), removes }), None).await.unwrap();
+        }
+        server.link.take_traffic();
+        world.update(&server, increment(1), None).await.unwrap();
+        // The ten live members lie behind the tombstones.
+        assert_eq!(server.link.take_traffic().rows_read > 10, is_scanned);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 #[ignore = "stress test, run by `.ci/run nightly`"]
 async fn a_set_is_read_from_which_very_many_members_were_removed() {
     const REMOVED: usize = 120_000;

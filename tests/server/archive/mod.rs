@@ -2,6 +2,7 @@
 //!
 //! `OMBAK_TEST_S3` names another server, as `ENDPOINT BUCKET REGION KEY SECRET`, for the tests in `any_server`.
 
+mod aging;
 mod any_server;
 #[cfg(target_os = "linux")]
 mod clock;

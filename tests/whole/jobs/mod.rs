@@ -11,6 +11,7 @@ pub mod monitors;
 pub mod parts;
 pub mod properties;
 pub mod queries;
+pub mod queues;
 pub mod readers;
 pub mod sales;
 pub mod search;

@@ -28,7 +28,6 @@ use crate::store::embedded::objects::header::Header;
 use crate::store::embedded::open::later_bound;
 use crate::store::embedded::options::EmbeddedOptions;
 use crate::store::embedded::replay::{flush, replay};
-use crate::store::embedded::row_key::RowKey;
 use crate::store::embedded::tree::Tree;
 use crate::store::embedded::tree::changes::ChangedRows;
 use crate::store::embedded::tree::salvage::{Salvage, Salvaged};
@@ -254,8 +253,8 @@ fn reconnect_moved_cells(tree: &Tree, is_certain: &dyn Fn(&Bytes) -> bool) -> Re
             && let Some(moved) = find_moved(&view, old)?
         {
             header.data_type = Some(moved);
-            let whole = row_value::split(&value)?.0.map(Bytes::copy_from_slice);
-            headers.insert(row.clone(), header.encode(&RowKey { row, whole }));
+
+            headers.insert(row.clone(), header.encode(&row_value::key_of(row, &value)?));
         }
     }
     if headers.is_empty() { Ok(()) } else { tree.put_in_tables(headers) }
@@ -294,7 +293,9 @@ fn replay_log(
     let is_whole = whole.is_ok();
     let is_held_certain = is_certain(&row_key::own_position().row);
     let entries = whole.or_else(|_| log::salvage(&store.dir.join(LOG_DIR), held, is_held_certain, expected))?;
-    let replayed = replay(tree, entries, held, store.rows, store.unflushed_size_bytes_max, None)?;
+    // The repair replaces an actor or a bound of the clock that it cannot read.
+    let actor = metadata::clock_bound(&tree.view()).and(metadata::actor(&tree.view())).unwrap_or_default();
+    let replayed = replay(tree, entries, held, actor, store.rows, store.unflushed_size_bytes_max, None)?;
     replayed.disk_full.map_or(Ok((replayed.last, is_whole)), |error| Err(error.into()))
 }
 

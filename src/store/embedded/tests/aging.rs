@@ -6,7 +6,6 @@ use std::collections::{BTreeSet, VecDeque};
 use fastrand::Rng;
 
 use super::super::cleanup::Cleanup;
-use super::super::objects::copy::find_moved;
 use super::super::tree::layers::VISITED_ROWS;
 use super::super::tree::merge_control::Priority;
 use super::super::tree::waste::Waste;
@@ -229,13 +228,43 @@ fn cleanups_lose_nothing_between_writes_flushes_and_crashes() {
     assert!(switches > 0);
 }
 
-#[test]
-fn moved_cells_can_be_found_from_an_older_header() {
+/// A map whose first field has 600 members, and 900 tombstones that no cleanup has seen yet.
+fn due_for_cleanup() -> AgingMap {
     let mut map = AgingMap::new(1, RowLimits::default(), 1);
-    map.update(0, Removal::Oldest(0), 600);
+    map.update(0, Removal::Oldest(0), 1500);
     map.compact();
-    let old = map.header().data_type.unwrap();
-    assert_eq!(find_moved(&map.bench.tree.view(), old), Ok(None));
-    map.update(0, Removal::Oldest(400), 0);
-    assert_eq!(find_moved(&map.bench.tree.view(), old), Ok(map.header().data_type));
+    let entry = map.entry(0, Removal::Oldest(900), 0);
+    map.bench.commits.write(entry).unwrap();
+    map
+}
+
+#[test]
+fn a_cleanup_deletes_its_copy_when_the_disk_fills_up() {
+    let map = due_for_cleanup();
+    let (before, Bench { commits, tree, .. }) = (map.header(), &map.bench);
+    let (mut cleanup, counts) = (Cleanup::begin(commits).unwrap(), tree.counts());
+    while tree.counts().since(counts).put < 100 {
+        assert_eq!(cleanup.step(commits, &tree.view()), StepOutcome::GoesOn);
+    }
+    // No disk has room for log files of this size.
+    commits.space().set_limits(0, u64::MAX / 4);
+    assert_eq!(cleanup.step(commits, &tree.view()), StepOutcome::Finished);
+    map.assert_no_leftover_rows();
+    assert_eq!(map.header(), before);
+}
+
+#[tokio::test]
+async fn a_stalled_reader_keeps_its_members_during_a_cleanup() {
+    let mut map = due_for_cleanup();
+    let old_id = map.header().data_type;
+    let mut pages = read::opened(&map.bench.tree.view(), &map.header(), Path::root(), None).unwrap().pages;
+    let mut count = pages.next().await.unwrap().len();
+    map.update(0, Removal::Oldest(300), 50);
+    map.compact();
+    map.bench.tree.let_memtables_go();
+    assert!(count < 600 && map.header().data_type != old_id);
+    while let more @ 1.. = pages.next().await.unwrap().len() {
+        count += more;
+    }
+    assert_eq!(count, 600);
 }

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use super::model::{Item, Model};
+use super::model::{Item, Model, wait_until};
 use super::*;
 use crate::store::SECURITY_RECORD;
 
@@ -350,4 +350,26 @@ fn a_wrong_byte_in_the_name_of_the_list_and_a_table_of_another_copy_are_named() 
     assert!(model.start().unwrap_err().contains("rows/tables/2 does not match the list of tables"));
     assert!(files(&model.options.dir) == mixed);
     assert!(model.repair().concat().contains("rows/tables/2 is from another copy: objects"));
+}
+
+#[test]
+fn a_repair_finds_the_cells_that_a_cleanup_has_moved_if_only_an_older_header_survives() {
+    let mut model = Model::new(1);
+    model.start().unwrap();
+    model.put(Item::Set(0), 600);
+    model.compact().unwrap();
+    model.remove_members(Item::Set(0), 400);
+    wait_until(|| model.tree().counts().deleted > 600 && !model.store().commits.is_flusher_busy());
+    // These rows separate the set's header from its cells.
+    (0..50).for_each(|number| model.put(Item::Object(number), 300));
+    model.stop();
+    let tables = files(&model.options.dir.join("rows/tables")).into_iter();
+    let (newest, bytes) = tables.max_by_key(|(path, _)| (path.as_os_str().len(), path.clone())).unwrap();
+    let mut bytes = bytes.unwrap();
+    let header_at = bytes.windows(4).position(|bytes| bytes == b"sets").unwrap();
+    bytes[header_at] ^= 1;
+    fs::write(newest, bytes).unwrap();
+    assert!(is_listed(Item::Set(0), &model.repair()));
+    model.start().unwrap();
+    assert_eq!(model.read(Item::Set(0)).unwrap(), model.expected[&Item::Set(0)]);
 }
