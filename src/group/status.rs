@@ -115,6 +115,8 @@ impl Group {
             (_, Some(failure)) if !has_lease || machine.is_ahead.is_none() => Some(failure.to_string()),
             (Err(refusal), failure) => {
                 let problem = match refusal {
+                    // The maps learn of a takeover slightly later than the state machine does.
+                    Refusal::NotPrimary(_) if machine.lead.is_some() => Some(Refusal::TakingOver.to_string()),
                     Refusal::NotPrimary(_) => problem_of_backup(&machine, has_lease),
                     refusal => Some(refusal.to_string()),
                 };
