@@ -32,7 +32,11 @@ impl LongKeys {
 
     /// Notes that the tables have changed.
     pub(super) fn update(&self, tree: &Tree) {
-        self.stored_bytes.store(tree.stored().pinned_index_bytes(), Ordering::Relaxed);
+        let stored_bytes = tree.stored().pinned_index_bytes();
+        self.stored_bytes.store(stored_bytes, Ordering::Relaxed);
+        // Release 0.4.0 or a server with more memory can have accepted so many.
+        let is_oversized = stored_bytes > self.index_bytes_max.saturating_mul(OVERSHOOT_TIMES_MAX);
+        tree.tables().has_oversized_indexes.store(is_oversized, Ordering::Relaxed);
     }
 
     pub(super) fn used_bytes(&self, tree: &Tree) -> u64 {

@@ -58,7 +58,7 @@ impl QuorumName {
 
 const SHORTFALL: [&str; 2] = [" is not met, replicas: ", " of "];
 const LONG_NAMES: [&str; 2] = [
-    "nothing was written, because keys, members and index terms of more than ",
+    "nothing was written, because keys, field names, members and index terms of more than ",
     " bytes have used up their memory: delete some, or raise store_memory_bytes_max",
 ];
 const NO_MEMORY: &str =

@@ -3,6 +3,7 @@
 use super::super::log_entry::LogEntry;
 use super::super::reclaim::{Reclaim, Reclaimer};
 use super::super::tree::layers::VISITED_ROWS;
+use super::super::tree::merge_control::Priority;
 use super::model::{Item, MIB, Model, wait_until};
 
 fn started() -> Model {
@@ -100,4 +101,21 @@ fn long_keys_are_limited_before_they_are_flushed() {
     let write =
         |number: &usize| bench.commits.write(LogEntry::Record(format!("{number:<7000}").into(), Some("v".into())));
     assert_eq!((0..100).filter(|number| write(number).is_ok()).count(), 30);
+}
+
+#[test]
+fn a_compaction_divides_an_oversized_index_among_many_tables() {
+    let mut bench = super::Bench::new();
+    for number in 0..100 {
+        bench.commits.write(LogEntry::Record(format!("{number:<7000}").into(), Some("v".into()))).unwrap();
+    }
+    bench.flush();
+    let [within_limit, oversized] = [1_000_000, 100_000].map(|index_bytes_max| {
+        bench.commits.long_keys.index_bytes_max = index_bytes_max;
+        bench.commits.tables_changed();
+        bench.tree.tables().merge_all(Priority::Ordered).unwrap();
+        bench.tree.show_tables();
+        bench.tree.table_counts().tables
+    });
+    assert!(within_limit == 1 && oversized >= 10, "{within_limit} and {oversized} tables");
 }

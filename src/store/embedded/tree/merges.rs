@@ -25,6 +25,9 @@ use crate::support::sorting::DynSort;
 /// The size at which a merge begins a new table, in bytes. The sizes of the levels follow from it, and unit tests reach
 /// several levels with little data.
 const TABLE_SIZE_BYTES: u64 = if cfg!(test) { 64 * 1024 } else { 64 * 1024 * 1024 };
+// While the indexes are oversized, a merge writes smaller tables, within these limits.
+const SMALL_TABLE_BYTES_MIN: u64 = TABLE_SIZE_BYTES / 256;
+const SMALL_TABLES_MAX: u64 = 4096;
 /// The number of new runs at which they are merged. Older tables are written again in the same merge. So with a larger
 /// number, merges write less, but a look-up reads the filter of each run.
 pub(crate) const NEW_RUNS_MERGED: usize = 12;
@@ -83,7 +86,13 @@ impl Tables {
         if least_bytes >= PIECE_BYTES as u64 {
             self.space().admit_compaction(least_bytes)?;
         }
-        self.tree.major_compact(TABLE_SIZE_BYTES, ALL_OLD_VERSIONS)
+        // The crate needs several times the memory of a table's index to write it. Long keys can compress so well that all of
+        // them would fit into one table of the usual size.
+        let table_bytes = match self.has_oversized_indexes.load(Ordering::Relaxed) {
+            true => (set.size_bytes() / SMALL_TABLES_MAX).clamp(SMALL_TABLE_BYTES_MIN, TABLE_SIZE_BYTES),
+            false => TABLE_SIZE_BYTES,
+        };
+        self.tree.major_compact(table_bytes, ALL_OLD_VERSIONS)
     }
 
     fn run_merge(
@@ -114,6 +123,9 @@ impl Tables {
 
     fn merge_by_size(&self, set: &TableSet) -> lsm_tree::Result<()> {
         let (new_runs, new_bytes) = (set.new_runs(), set.level_bytes(0));
+        if self.has_oversized_indexes.load(Ordering::Relaxed) {
+            return if new_runs >= NEW_RUNS_MERGED { self.merge_into_one_run(set) } else { Ok(()) };
+        }
         if new_runs >= NEW_RUNS_MERGED && set.size_bytes() - new_bytes <= SINGLE_RUN_TIMES * new_bytes {
             return self.merge_into_one_run(set);
         }

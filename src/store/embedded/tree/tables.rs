@@ -9,7 +9,7 @@
 use std::collections::HashSet;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
@@ -69,6 +69,8 @@ pub(crate) struct Tables {
     disk_waits: Arc<DiskWaits>,
     flushed_bytes: AtomicU64,
     pub(super) merged_bytes: AtomicU64,
+    /// Whether [long keys](crate::store::embedded::long_keys) have taken the indexes far beyond their memory.
+    pub(crate) has_oversized_indexes: AtomicBool,
 }
 
 /// The state of the tables, and the work on them since they were opened.
@@ -149,6 +151,7 @@ impl Tables {
             disk_waits: Arc::default(),
             flushed_bytes: AtomicU64::new(0),
             merged_bytes: AtomicU64::new(0),
+            has_oversized_indexes: AtomicBool::new(false),
         })
     }
 
