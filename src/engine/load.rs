@@ -19,7 +19,7 @@ use crate::domain::quorum::Level;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::write_budget::WritePermit;
 use crate::store::{CellPages, Demand, Store};
-use crate::support::receipt::{Cause, Receipt, StoreError};
+use crate::support::receipt::{Receipt, StoreError};
 
 /// How often a write is tried while a database is overloaded or away. The same cells may be written twice.
 const ATTEMPTS_MAX: u32 = 8;
@@ -61,9 +61,7 @@ impl Loader {
     /// Makes the next write of another store, with its own dot. This store must have had all writes before it, and no later one.
     pub(crate) async fn append(&self, name: &ObjectName, delta: Delta) -> Result<(), StoreError> {
         let _permit = self.permit(delta.puts.iter().map(Cell::size_bytes).sum()).await;
-        let commit =
-            || async { self.store.commit(name.clone(), delta.clone(), demand(), &mut Receipt::default()).await };
-        let written = self.repeated(commit).await;
+        let written = self.store.commit(name.clone(), delta, demand(), &mut Receipt::default()).await;
         self.note_write(name);
         written
     }
@@ -180,8 +178,6 @@ impl Loader {
             match result {
                 Err(StoreError::NotGranted) => self.clock.give_up(),
                 Err(StoreError::Unavailable { .. } | StoreError::Unanswered { .. } | StoreError::Overloaded) => {}
-                // A replay rewrites long names faster than their clients did. The refusal starts a compaction.
-                Err(ref error) if matches!(Cause::of(error), Some(Cause::LongNames { .. })) => {}
                 _ => break,
             }
             sleep(PAUSE * attempt).await;

@@ -6,13 +6,13 @@ use ombak::message::Reply;
 use ombak::message::generated::{DtFetchResp, DtOp};
 
 use super::Site;
-use crate::archives::{stop, wait_until_followed, wait_until_shipped};
+use crate::archives::{stop, wait_until_followed};
 use crate::dumps::{done, succeeded};
 use crate::requests::{change_numbers, fetch, map, update, update_with};
 use crate::support::{Server, wait_until};
 
-fn change(field: &str, adds: Range<u64>, removes: Range<u64>) -> DtOp {
-    map(&[], &[change_numbers(field, adds, removes)])
+fn change(adds: Range<u64>, removes: Range<u64>) -> DtOp {
+    map(&[], &[change_numbers("s", adds, removes)])
 }
 
 fn fetched(server: &Server) -> DtFetchResp {
@@ -24,9 +24,9 @@ fn fetched(server: &Server) -> DtFetchResp {
 fn a_context_from_before_a_cleanup_works_after_a_restore_and_a_failover() {
     let site = Site::in_any_storage();
     let (primary, standby) = (site.primary("primary", &[]), site.standby("standby", &[]));
-    done(&mut primary.connect(), &update("maps", "k", change("s", 0..3000, 0..0)));
+    done(&mut primary.connect(), &update("maps", "k", change(0..3000, 0..0)));
     let old = fetched(&primary);
-    done(&mut primary.connect(), &update("maps", "k", change("s", 2990..3010, 0..2800)));
+    done(&mut primary.connect(), &update("maps", "k", change(2990..3010, 0..2800)));
     let expected = fetched(&primary);
     wait_until_followed(&primary, &standby);
     for server in [&primary, &standby] {
@@ -37,24 +37,9 @@ fn a_context_from_before_a_cleanup_works_after_a_restore_and_a_failover() {
     stop(primary);
     standby.printed(&["promote"]);
     for mut server in [standby, site.start("restored", &[])] {
-        done(&mut server.connect(), &update_with("maps", "k", change("s", 0..0, 2800..3010), old.context()));
+        done(&mut server.connect(), &update_with("maps", "k", change(0..0, 2800..3010), old.context()));
         let unseen = change_numbers("s", 2990..3010, 0..0).set_op.unwrap().adds;
         assert_eq!(fetched(&server).value.unwrap().map_value[0].set_value, unseen);
         server.warnings();
     }
-}
-
-#[test]
-fn a_restore_waits_for_the_memory_of_rewritten_long_names() {
-    let site = Site::in_any_storage();
-    let primary = site.primary("primary", &[("OMBAK_SLOW_REQUEST_MS", "0")]);
-    wait_until_shipped(&primary);
-    for _ in 0..8 {
-        done(&mut primary.connect(), &update("maps", "k", change(&"x".repeat(7000), 0..300, 0..0)));
-    }
-    wait_until_shipped(&primary);
-    let mut restore = site.command("restored");
-    restore.env("OMBAK_STORE_MEMORY_BYTES_MAX", "32MiB").args(["restore", "--from-archive", &site.url]);
-    succeeded(restore.output().unwrap());
-    assert!(fetched(&site.start("restored", &[("OMBAK_SLOW_REQUEST_MS", "0")])) == fetched(&primary));
 }
