@@ -1,10 +1,14 @@
 //! What the engine does differently if other datacenters accept writes independently.
 
+use std::time::Duration;
+
+use tokio::time::Instant;
+
 use super::{Engine, EngineError, Inner, ObjectPermit, WriteOptions};
 use crate::domain::key::ObjectName;
 use crate::domain::props::BucketProps;
 use crate::domain::quorum::Level;
-use crate::store::{Demand, OtherDatacenters};
+use crate::store::{Demand, OtherDatacenters, Replication};
 use crate::support::receipt::StoreError;
 
 impl Engine {
@@ -19,13 +23,10 @@ impl Engine {
 
 /// Keeps an unconditional write from holding its object's lock while it waits for another datacenter.
 pub(super) struct RemoteSteps<'a> {
-    datacenters: &'a dyn OtherDatacenters,
-    name: &'a ObjectName,
     props: &'a BucketProps,
     options: WriteOptions,
-    /// The demand of the request.
-    demand: Demand,
-    needs_all_replicas: bool,
+    is_conditional: bool,
+    replication: Option<Box<dyn Replication + 'a>>,
 }
 
 impl<'a> RemoteSteps<'a> {
@@ -38,31 +39,65 @@ impl<'a> RemoteSteps<'a> {
         options: WriteOptions,
         demand: &mut Demand,
     ) -> Result<Box<Self>, EngineError> {
-        let needs_all_replicas = !demand.is_conditional
-            && datacenters.check_replicas(name, *demand).await.map_err(|error| options.failure(props, error.into()))?;
-        let steps = Box::new(Self { datacenters, name, props, options, demand: *demand, needs_all_replicas });
-        if needs_all_replicas {
+        let is_conditional = demand.is_conditional;
+        let replication = match is_conditional {
+            true => None,
+            false => {
+                datacenters.check_replicas(name, *demand).await.map_err(|error| options.failure(props, error.into()))?
+            }
+        };
+        if replication.is_some() {
             demand.level = Level::majority(demand.level.replicas);
         }
-        Ok(steps)
+        Ok(Box::new(Self { props, options, is_conditional, replication }))
     }
 
     /// Call this after the write and before reading its result, because a read can wait for other datacenters.
-    pub(super) async fn finish(&self, permit: &mut Option<ObjectPermit<'_>>) -> Result<(), EngineError> {
-        if !self.demand.is_conditional {
+    pub(super) async fn finish(&mut self, permit: &mut Option<ObjectPermit<'_>>) -> Result<(), EngineError> {
+        let sending = self.replication.as_mut().map(|replication| replication.send());
+        if !self.is_conditional {
             *permit = None;
         }
-        if !self.needs_all_replicas {
-            return Ok(());
-        }
-        self.datacenters
-            .replicate(self.name, self.demand)
-            .await
-            .map_err(|error| self.options.failure(self.props, error.into()))
+        let Some(sending) = sending else { return Ok(()) };
+        sending.await.map_err(|error| self.options.failure(self.props, error.into()))
     }
 }
 
 impl Inner {
+    /// Call this before acknowledging a retry, because the first attempt may have reached only the local replicas.
+    pub(super) async fn replicate_retry(
+        &self,
+        name: &ObjectName,
+        props: &BucketProps,
+        options: WriteOptions,
+    ) -> Result<(), EngineError> {
+        let Some(datacenters) = self.store.abilities().datacenters else { return Ok(()) };
+        let demand = self.demand(options.level(self, props), options.timeout);
+        datacenters.replicate(name, demand).await.map_err(|error| options.failure(props, error.into()))
+    }
+
+    /// Releases a permit's lock while it resolves earlier writes with unknown outcomes, which needs every datacenter.
+    pub(super) async fn resolve_doubts<'a>(
+        &'a self,
+        mut permit: ObjectPermit<'a>,
+        name: &ObjectName,
+        patience: Duration,
+    ) -> Result<ObjectPermit<'a>, EngineError> {
+        let Some(datacenters) = self.store.abilities().datacenters else { return Ok(permit) };
+        let started = Instant::now();
+        while datacenters.is_in_doubt(name) {
+            let ObjectPermit { _lock: lock, _write: write } = permit;
+            drop(lock);
+            // One request reads the object for all that wait.
+            let resolving = self.locks.lock(&("doubt", name), patience.saturating_sub(started.elapsed())).await?;
+            datacenters.resolve_doubt(name, patience).await?;
+            drop(resolving);
+            let lock = self.locks.lock(name, patience.saturating_sub(started.elapsed())).await?;
+            permit = ObjectPermit { _lock: lock, _write: write };
+        }
+        Ok(permit)
+    }
+
     /// See [`OtherDatacenters::consult`]. This does nothing if there are no such datacenters.
     pub(super) async fn consult_datacenters(&self, name: &ObjectName) -> Result<(), StoreError> {
         let Some(datacenters) = self.store.abilities().datacenters else { return Ok(()) };

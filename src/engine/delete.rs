@@ -40,6 +40,7 @@ impl Engine {
             None => Once::Unkeyed,
         };
         if reservation.is_repeated() {
+            inner.replicate_retry(name, props, request.write).await?;
             return Ok(WriteOutcome::Applied);
         }
         inner.adopt(name, &mut request.context, Use::Vclock, receipt).await?;
@@ -56,7 +57,7 @@ impl Engine {
         let _sync_on_return = inner.sync_on_write(props, guarantees.sync_on_write, receipt);
         let (is_written, unmet) = delete.write(&mut reservation, receipt).await?;
         let mut permit = Some(permit);
-        if let Some(remote) = remote {
+        if let Some(mut remote) = remote {
             remote.finish(&mut permit).await?;
         }
         if is_written {

@@ -305,7 +305,11 @@ impl Inner {
             Some(budget) => Some(budget.acquire_within(bytes, patience).await.map_err(|_| EngineError::Timeout)?),
             None => None,
         };
-        Ok(ObjectPermit { _lock: self.locks.lock(name, patience).await?, _write: write })
+        let permit = ObjectPermit { _lock: self.locks.lock(name, patience).await?, _write: write };
+        if self.store.abilities().datacenters.is_none() {
+            return Ok(permit);
+        }
+        Box::pin(self.resolve_doubts(permit, name, patience)).await
     }
 
     /// Reads the selected cells of an object, and writes the delta that `resolve` makes of them. The caller holds a

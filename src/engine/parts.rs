@@ -163,7 +163,15 @@ impl Engine {
     ) -> Result<Option<PartContext>, InspectError> {
         // The context comes first, so that it covers nothing that the answer lacks.
         let demand = self.demand_of_part(name)?;
-        let seen = self.inner.open_object(name, (path.clone(), None), demand, receipt).await?.pages.seen();
+        let from = self.datacenters().map(|_| CellKey { path: path.clone(), element: Element::Member(member.clone()) });
+        let mut pages = self.inner.open_object(name, (path.clone(), from), demand, receipt).await?.pages;
+        let mut seen = pages.seen();
+        if seen.listed().is_some_and(|listed| !listed.is_complete()) {
+            // A context can list only the cells that were read.
+            pages.next().await.map_err(EngineError::from)?;
+            seen = pages.seen();
+        }
+        drop(pages);
         let is_member = self.is_member(name, &path, &member, receipt).await?;
         let shown = Shown::Members(Span { until: Some(name_after(&member)), from: member });
         Ok(is_member.then_some(PartContext { path, shown, seen }))

@@ -81,6 +81,7 @@ impl Engine {
             None => Once::Unkeyed,
         };
         if reservation.is_repeated() {
+            inner.replicate_retry(name, props, request.options).await?;
             let view = if return_view { Some(Box::pin(self.look(name, sink, receipt)).await?) } else { None };
             return Ok(view
                 .filter(|view| !view.is_deleted())
@@ -107,7 +108,7 @@ impl Engine {
         }
 
         let mut permit = Some(permit);
-        if let Some(remote) = remote {
+        if let Some(mut remote) = remote {
             remote.finish(&mut permit).await?;
         }
         if return_view && !props.is_write_once() {

@@ -86,6 +86,7 @@ impl Engine {
 
         let reservation = update.reserve_idempotency_key(&operation, &context, receipt).await?;
         if reservation.is_repeated() {
+            self.inner.replicate_retry(name, update.props, options).await?;
             return update.answer_retry(sink, receipt).await;
         }
         let context = if context.is_some() { update.decode_context(context, receipt).await? } else { None };
@@ -103,7 +104,7 @@ impl Engine {
             return Ok(UpdateOutcome::Unmet(unmet));
         }
         let mut permit = Some(permit);
-        if let Some(remote) = remote {
+        if let Some(mut remote) = remote {
             remote.finish(&mut permit).await?;
         }
         if sink.is_none() && !guarantees.returns_object {

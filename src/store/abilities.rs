@@ -97,13 +97,23 @@ pub(crate) trait OtherDatacenters: Sync {
         demand: Demand,
     ) -> StoreFuture<'a, CausalContext>;
 
-    /// Whether a demand includes the replicas of other datacenters.
+    /// Prepares the replication of a write, if its demand includes the replicas of other datacenters.
     ///
     /// # Errors
     /// When it does, and a replica does not respond.
-    fn check_replicas<'a>(&'a self, name: &'a ObjectName, demand: Demand) -> StoreFuture<'a, bool>;
+    fn check_replicas<'a>(
+        &'a self,
+        name: &'a ObjectName,
+        demand: Demand,
+    ) -> StoreFuture<'a, Option<Box<dyn Replication + 'a>>>;
 
-    /// Copies an object to the replicas that a demand includes.
+    /// Whether an earlier write with an unknown outcome must be resolved before the next write to this object.
+    fn is_in_doubt(&self, name: &ObjectName) -> bool;
+
+    /// Resolves that write, if there is one.
+    fn resolve_doubt<'a>(&'a self, name: &'a ObjectName, timeout: Duration) -> StoreFuture<'a, ()>;
+
+    /// Copies a whole object to all replicas, if a demand includes those of other datacenters.
     fn replicate<'a>(&'a self, name: &'a ObjectName, demand: Demand) -> StoreFuture<'a, ()>;
 
     /// Waits until every write to the selected bucket types that another datacenter acknowledged before this call has
@@ -234,4 +244,10 @@ pub(crate) trait Ages: Sync {
         limit: usize,
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, Vec<(Posting, Option<Duration>)>>;
+}
+
+/// Sends a local write to the replicas of all datacenters.
+pub(crate) trait Replication: Send + Sync {
+    /// Call this under the object's lock, and await the result after releasing the lock.
+    fn send(&mut self) -> StoreFuture<'_, ()>;
 }

@@ -149,7 +149,11 @@ impl Problem {
             | EngineError::BucketTooLarge { .. }
             | EngineError::Object(ObjectError::TooLarge(_)) => Code::OVER_LIMIT,
             EngineError::Store(error) if Cause::of(error) == Some(Cause::KeyReused) => Code::KEY_REUSED,
-            EngineError::Store(error) if Cause::of(error) == Some(Cause::KeyInDoubt) => Code::CONFLICT,
+            EngineError::Store(error)
+                if matches!(Cause::of(error), Some(Cause::KeyInDoubt | Cause::IncompleteContext)) =>
+            {
+                Code::CONFLICT
+            }
             EngineError::Store(error) if error.is_over_limit() => Code::OVER_LIMIT,
             EngineError::Update(UpdateError::CounterOverflow)
             | EngineError::Object(_)

@@ -19,6 +19,7 @@
 //! - `change_log`, `change_rows`: change feeds
 //! - `datacenters`: several datacenters that accept writes independently
 //! - `listed_removals`, `marked_presence`: removes of data whose actor's earlier writes may not have arrived
+//! - `write_copies`: mutations that are sent again to the replicas of other datacenters
 //! - `idempotency`: idempotency keys
 //! - `record_checks`: when a change of bucket types or users holds at all servers
 //! - `recovery`: the removal of what a crashed server has left in lists of keys and indexes
@@ -73,6 +74,7 @@ pub mod setup;
 pub mod slots;
 mod snapshot;
 pub mod statements;
+mod write_copies;
 mod write_order;
 mod writes;
 
@@ -384,6 +386,10 @@ impl CassandraStore {
         let effort = self.effort(name, demand).await?;
         let claim = self.claim(name, demand).await?;
         let flight = self.begin(name).await;
+        if self.reader.datacenters.is_some() && !demand.is_conditional && self.writer.doubts.contains(name) {
+            // An abandoned request's write has failed since the caller took the lock. A retry will resolve it.
+            return Err(StoreError::Unanswered { wanted: 1, had: 0 });
+        }
         self.writer.doubts.settle(name, &self.reader, effort).await?;
         // A conditional write is acknowledged locally, so the next one must read every datacenter to find it.
         let consulted = self.reader.datacenters.as_ref().filter(|_| claim.is_some());

@@ -137,6 +137,13 @@ impl Names {
         Ok(true)
     }
 
+    /// Copies the names of an object and of its bucket to the replicas that `effort` selects.
+    pub(super) async fn replicate(&self, name: &ObjectName, effort: Effort) -> Result<(), StoreError> {
+        let (bucket, _) = cut_name(&name.bucket.bucket);
+        let of_bucket = Stream::new(buckets_of(&name.bucket.bucket_type), Slice::of(vec![bucket]), PAGE_ROWS);
+        tokio::try_join!(self.has(name, effort), self.reader.requests.repair(of_bucket, effort)).map(drop)
+    }
+
     /// Marks the name of an object that may be deleted soon.
     pub(super) async fn mark(&self, name: &ObjectName, effort: Effort) -> Result<(), StoreError> {
         let dot = self.reader.leases.draw()?;

@@ -285,12 +285,12 @@ impl RecordKeeper {
         for sent in 0..SENDS_MAX {
             match self.database.put_record(since, version, &key, encoded.as_ref()).await {
                 Ok(is_written) if is_written || sent == 0 => return Ok(is_written),
-                Err(DatabaseError::Refused { reason }) => return Err(StoreError::failed(reason)),
+                Err(DatabaseError::Refused { reason }) if sent == 0 => return Err(StoreError::failed(reason)),
                 // This attempt or an earlier one has an unknown outcome.
                 _ => {}
             }
-            let read = repeated(KNOWN_FOR, || self.database.records()).await.map_err(|error| error.told(false))?;
-            let Records { version: found, records } = decode(read)?;
+            let read = repeated(KNOWN_FOR, || self.database.records()).await;
+            let Ok(Ok(Records { version: found, records })) = read.map(decode) else { break };
             let after: BTreeMap<_, _> = records.into_iter().collect_tree();
             let stored = after.get(name);
             // Each version changes one record. This change and its replacement would account for two versions.

@@ -74,7 +74,7 @@ pub(super) async fn repeated<T, F: Future<Output = Result<T, DatabaseError>>>(
 pub(super) struct Requests {
     pub(super) database: Arc<dyn Database>,
     pub(super) clock: Arc<dyn Clock>,
-    pub(super) counters: Counters,
+    pub(super) counters: Arc<Counters>,
     /// These limit the number of requests at the same time, and of those of listings among them.
     under_way: Semaphore,
     of_listings: Semaphore,
@@ -94,7 +94,7 @@ impl Requests {
         Self {
             database,
             clock,
-            counters: Counters::default(),
+            counters: Arc::default(),
             under_way: Semaphore::new(under_way_max),
             of_listings: Semaphore::new(under_way_max.div_ceil(LISTINGS_SHARE)),
             last_moment,

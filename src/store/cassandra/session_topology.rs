@@ -40,6 +40,11 @@ fn all_local_level(replicas: usize, connected: usize) -> Result<Level, DatabaseE
     }
 }
 
+/// Whether a failed read at `ALL` proves that no fourth replica could take part in a read at `THREE`.
+fn has_only_three_replicas(error: &DatabaseError) -> bool {
+    matches!(error, DatabaseError::Unavailable { had: 3, .. })
+}
+
 impl CassandraSession {
     async fn all_local(&self, partition: &Partition) -> Result<Level, DatabaseError> {
         let keyspace = self.keyspace_name(partition).await?;
@@ -77,7 +82,7 @@ impl Topology for CassandraSession {
             if level == Level::Three {
                 // A failed probe does not prove that Cassandra has stopped asking the remote replicas.
                 match self.read_at(query.clone(), Level::All, timeout).await {
-                    Err(DatabaseError::Unavailable { had: 3, .. }) => {}
+                    Err(error) if has_only_three_replicas(&error) => {}
                     result => return result,
                 }
             }
@@ -118,4 +123,7 @@ fn a_read_of_all_local_replicas_never_accepts_fewer() {
     let levels = [0, 1, 2, 3, 4].map(|replicas| all_local_level(replicas, replicas).unwrap());
     assert_eq!(levels, [Level::All, Level::LocalQuorum, Level::LocalQuorum, Level::Three, Level::All]);
     assert_eq!(all_local_level(3, 2), Err(DatabaseError::Unavailable { wanted: 3, had: 2 }));
+    let falls_back = [2, 3, 4, 6].map(|had| has_only_three_replicas(&DatabaseError::Unavailable { wanted: 9, had }));
+    assert_eq!(falls_back, [false, true, false, false]);
+    assert!(!has_only_three_replicas(&DatabaseError::TimedOut { wanted: 6, had: 3 }));
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::{TryFutureExt, join, try_join};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::change_log::SharedLog;
@@ -25,6 +25,7 @@ use super::replaced_chunks::ReplacedChunks;
 use super::requests::{Effort, in_doubt};
 use super::reusable_rows::Places;
 use super::rows::{self, ObjectChanges, StoredSibling, Surroundings};
+use super::write_copies::WriteCopies;
 use super::write_order::Flight;
 use crate::domain::cell::{Cell, Element};
 use crate::domain::delta::Delta;
@@ -33,7 +34,7 @@ use crate::domain::feed::InFeeds;
 use crate::domain::floor::FloorTarget;
 use crate::domain::key::ObjectName;
 use crate::store::Fence;
-use crate::support::receipt::StoreError;
+use crate::support::receipt::{Cause, StoreError};
 use crate::support::telemetry::task;
 
 /// The greatest size of one change of a partition, without spacers. This is a quarter of Cassandra's default limit.
@@ -44,7 +45,7 @@ const REQUEST_BYTES_MAX: usize = 15 * 1024 * 1024;
 /// The limit of the protocol is 65,535.
 const CHANGES_MAX: usize = 60_000;
 /// How many parts of a value are written at the same time.
-const PIECES_TOGETHER: usize = 3;
+pub(super) const PIECES_TOGETHER: usize = 3;
 const TIDYING_PAUSE: Duration = Duration::from_secs(1);
 /// The greatest number of failed writes that are cleaned up at the same time. Further ones are left to a sweep.
 const TIDIED_MAX: usize = 10_000;
@@ -72,6 +73,7 @@ pub(super) struct Writer {
     pub(super) replaced_chunks: ReplacedChunks,
     pub(super) unfinished: Unfinished,
     pub(super) doubts: Doubts,
+    pub(super) copies: WriteCopies,
     pub(super) changes: SharedLog,
     pub(super) fence: OnceLock<Arc<Fence>>,
     places: Places,
@@ -144,6 +146,7 @@ impl Writer {
             replaced_chunks: ReplacedChunks::default(),
             unfinished: Unfinished::new(),
             doubts: Doubts::default(),
+            copies: WriteCopies::default(),
             changes,
             fence: OnceLock::new(),
             places: Places::new(options.remembered_max),
@@ -195,6 +198,12 @@ impl Writer {
             Box::pin(try_join(in_feeds, self.journal(name, delta.dot.time, write.elsewhere))).await?;
         }
 
+        let copies = (reader.datacenters.is_some() && self.copies.are_wanted(name)).then(|| {
+            let mutation = |changes| Mutation { partition: rows::partition(name), changes };
+            let cells = vec![mutation(object.changes.clone())];
+            let chunks: Vec<_> = object.before.iter().cloned().map(mutation).collect();
+            [chunks, entries.added.clone(), cells, entries.removed.clone()]
+        });
         let [before, after] = side_steps(reader.bounds.precautions);
         let committed = match self.run_side_steps(before, &write, &entries, false).await {
             Ok(is_begun) => self.commit(&write, object, is_begun).await,
@@ -206,6 +215,9 @@ impl Writer {
             return Err(error);
         }
 
+        if let Some(copies) = copies {
+            self.copies.add(name, copies);
+        }
         if delta.puts.is_empty() {
             self.cleaner.take(name);
         }
@@ -252,7 +264,11 @@ impl Writer {
         if !ListedRemovals::are_needed_for(delta) {
             return Ok((siblings, Vec::new()));
         }
-        let listed = Box::pin(ListedRemovals::find(&self.reader, name, delta, &siblings, *effort)).await?;
+        // Searching a very large field could outlast the write's deadline on every retry, so the request is refused.
+        let search = Box::pin(ListedRemovals::find(&self.reader, name, delta, &siblings, *effort));
+        let listed = timeout(self.reader.bounds.write_deadline / 2, search)
+            .await
+            .map_err(|_| Cause::IncompleteContext.error())??;
         if listed.needs_sweep {
             self.unfinished.abandon(delta.dot.time);
         }

@@ -322,7 +322,7 @@ const TIMED_OUT: &str = "request timed out\n";
 fn store(error: &StoreError) -> (StatusCode, String) {
     let text = match (error, Cause::of(error)) {
         (StoreError::Unanswered { .. }, _) => TIMED_OUT.into(),
-        (_, Some(Cause::KeyInDoubt)) => return (StatusCode::CONFLICT, format!("{error}\n")),
+        (_, Some(Cause::KeyInDoubt | Cause::IncompleteContext)) => return (StatusCode::CONFLICT, format!("{error}\n")),
         (_, Some(Cause::KeyReused)) => return (StatusCode::UNPROCESSABLE_ENTITY, format!("{error}\n")),
         (_, Some(Cause::Shortfall { quorum, wanted, had })) => {
             format!("{}-value unsatisfied: {had}/{wanted}\n", quorum.text().to_uppercase())

@@ -1,5 +1,7 @@
 //! Offers the state of the other datacenters to the engine.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tokio::time::sleep;
@@ -11,9 +13,11 @@ use crate::domain::dot::Time;
 use crate::domain::key::ObjectName;
 use crate::store::cassandra::clock::later;
 use crate::store::cassandra::database::Consistency;
-use crate::store::cassandra::requests::in_doubt;
+use crate::store::cassandra::requests::{READ_TIME, in_doubt};
+use crate::store::cassandra::write_copies::{Copies, Subscription};
 use crate::store::cassandra::{CassandraStore, time_to_read};
-use crate::store::{DatacenterStatus, Demand, OtherDatacenters, StoreFuture};
+use crate::store::{DatacenterStatus, Demand, OtherDatacenters, Replication, StoreFuture};
+use crate::support::receipt::StoreError;
 
 impl OtherDatacenters for CassandraStore {
     fn consult<'a>(&'a self, name: &'a ObjectName) -> StoreFuture<'a, ()> {
@@ -50,22 +54,35 @@ impl OtherDatacenters for CassandraStore {
         })
     }
 
-    fn check_replicas<'a>(&'a self, name: &'a ObjectName, demand: Demand) -> StoreFuture<'a, bool> {
+    fn check_replicas<'a>(
+        &'a self,
+        name: &'a ObjectName,
+        demand: Demand,
+    ) -> StoreFuture<'a, Option<Box<dyn Replication + 'a>>> {
         Box::pin(async move {
             let effort = self.effort(name, demand).await?;
-            if effort.consistency == Consistency::All {
-                self.reader.exists(name, effort).await.map(|_| true)
-            } else {
-                Ok(false)
+            if effort.consistency != Consistency::All {
+                return Ok(None);
             }
+            self.reader.exists(name, effort).await?;
+            let subscription = Some(self.writer.copies.subscribe(name));
+            Ok(Some(
+                Box::new(PendingReplication { store: self, name, demand, subscription }) as Box<dyn Replication + 'a>
+            ))
         })
     }
 
+    fn is_in_doubt(&self, name: &ObjectName) -> bool {
+        self.writer.doubts.contains(name)
+    }
+
+    fn resolve_doubt<'a>(&'a self, name: &'a ObjectName, timeout: Duration) -> StoreFuture<'a, ()> {
+        let effort = self.reader.requests.quorum_within(if timeout.is_zero() { READ_TIME } else { timeout });
+        Box::pin(self.writer.doubts.settle(name, &self.reader, effort))
+    }
+
     fn replicate<'a>(&'a self, name: &'a ObjectName, demand: Demand) -> StoreFuture<'a, ()> {
-        Box::pin(async move {
-            let copying = async { unlocked::replicate(&self.writer, name, self.effort(name, demand).await?).await };
-            copying.await.map_err(|error| in_doubt(error, true))
-        })
+        Box::pin(replicate(self, name, Copies::default(), demand))
     }
 
     fn wait_for_writes<'a>(&'a self, is_selected: &'a (dyn Fn(&Bytes) -> bool + Sync)) -> BoxFuture<'a, bool> {
@@ -95,4 +112,33 @@ impl OtherDatacenters for CassandraStore {
     fn status(&self) -> DatacenterStatus {
         self.reader.datacenters.as_ref().map(Datacenters::status).unwrap_or_default()
     }
+}
+
+struct PendingReplication<'a> {
+    store: &'a CassandraStore,
+    name: &'a ObjectName,
+    demand: Demand,
+    subscription: Option<Subscription<'a>>,
+}
+
+impl Replication for PendingReplication<'_> {
+    fn send(&mut self) -> StoreFuture<'_, ()> {
+        let copies = self.subscription.take().map(Subscription::into_copies).unwrap_or_default();
+        Box::pin(replicate(self.store, self.name, copies, self.demand))
+    }
+}
+
+async fn replicate(
+    store: &CassandraStore,
+    name: &ObjectName,
+    copies: Copies,
+    demand: Demand,
+) -> Result<(), StoreError> {
+    let result = match store.effort(name, demand).await {
+        Ok(effort) if effort.consistency == Consistency::All => {
+            unlocked::replicate(&store.writer, name, copies, effort).await
+        }
+        other => other.map(drop),
+    };
+    result.map_err(|error| in_doubt(error, true))
 }

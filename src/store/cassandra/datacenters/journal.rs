@@ -29,8 +29,6 @@ const PAGE_ROWS: usize = 4_096;
 const WRITTEN_TOGETHER: usize = 256;
 /// Follows the hour in the entry of an idempotency key. No removal has these bytes there, so release 0.4.0 skips it.
 const KEY_TAG: [u8; 2] = [1, 0xff];
-/// Ends the place of a deferred entry.
-const DEFERRED: &[u8] = &[1];
 /// An entry also stands for its server's further writes to the object within this time.
 pub(super) const ENTRY_SPAN: Duration = Duration::from_secs(1);
 /// Entries of this age are deleted even if a datacenter has not read them.
@@ -62,8 +60,6 @@ pub(super) struct JournalEntry {
     /// Identifies the work.
     pub(super) hash: u128,
     pub(super) work: Work,
-    shard: Shard,
-    columns: [Option<Bytes>; 2],
 }
 
 pub(super) enum Work {
@@ -146,8 +142,7 @@ impl Journal {
         if self.appended.get(&hash).is_some_and(|last| (last..=later(last, ENTRY_SPAN)).contains(&time)) {
             return Ok(());
         }
-        self.write(Shard::of(hash), time, vec![self.entry(time, hash, &[], [Some(encode(name)), None])], effort)
-            .await?;
+        self.write(Shard::of(hash), time, vec![self.entry(time, hash, [Some(encode(name)), None])], effort).await?;
         self.appended.insert(hash, time);
         Ok(())
     }
@@ -162,7 +157,7 @@ impl Journal {
         let (time, mut entries) = (self.requests.clock.wall(), Vec::new());
         for Mutation { partition, changes } in mutations.iter().filter(|it| it.partition.table == Table::Terms) {
             for removal in changes.iter().map(|change| removals::encode(partition, change)) {
-                entries.push(self.entry(time, xxh3_128(&removal), &[], [Some(Bytes::new()), Some(removal)]));
+                entries.push(self.entry(time, xxh3_128(&removal), [Some(Bytes::new()), Some(removal)]));
             }
         }
         for together in entries.chunks(WRITTEN_TOGETHER) {
@@ -181,27 +176,12 @@ impl Journal {
     ) -> Result<(), StoreError> {
         let details = [&hour.to_be_bytes()[..], &KEY_TAG, id].concat();
         let hash = xxh3_128(&details);
-        let entry = self.entry(time, hash, &[], [Some(Bytes::new()), Some(details.into())]);
+        let entry = self.entry(time, hash, [Some(Bytes::new()), Some(details.into())]);
         self.write(Shard::of(hash), time, vec![entry], effort).await
     }
 
-    /// Appends an entry again for this datacenter, at most `interval` from now, and returns its new time. Entries with
-    /// the same work get the same time, so they merge. `effort` must end within one write deadline from now.
-    pub(super) async fn defer(
-        &self,
-        entry: &JournalEntry,
-        interval: Duration,
-        effort: Effort,
-    ) -> Result<Time, StoreError> {
-        let interval_us = interval.as_micros() as u64;
-        let offset = entry.hash as u64 % interval_us;
-        let time = Time((self.requests.clock.wall().0 + offset).next_multiple_of(interval_us) - offset);
-        let deferred = self.entry(time, entry.hash, DEFERRED, entry.columns.clone());
-        self.write(entry.shard, time, vec![deferred], effort).await.map(|()| time)
-    }
-
-    fn entry(&self, time: Time, hash: u128, suffix: &[u8], columns: [Option<Bytes>; 2]) -> Change {
-        let place = [&self.local.0.to_be_bytes()[..], &hash.to_be_bytes(), suffix].concat();
+    fn entry(&self, time: Time, hash: u128, columns: [Option<Bytes>; 2]) -> Change {
+        let place = [&self.local.0.to_be_bytes()[..], &hash.to_be_bytes()].concat();
         let row = vec![Part::Number(DATACENTERS), Part::Number(time.0.cast_signed()), Part::Blob(place.into())];
         Change::Put { row, columns, time }
     }
@@ -224,16 +204,16 @@ impl Journal {
         (Merged::new(vec![Stream::new(partition(shard, minute), rows, PAGE_ROWS)], number_of), end)
     }
 
-    /// Decodes a row that another datacenter has appended, or that this datacenter has deferred.
-    pub(super) fn decode(&self, shard: Shard, row: &Row) -> Option<JournalEntry> {
+    /// Decodes a row that another datacenter has appended.
+    pub(super) fn decode(&self, row: &Row) -> Option<JournalEntry> {
         let Part::Blob(place) = row.key.last()? else { return None };
         let mut place = &place[..];
         let (writer, hash) = (DatacenterId(place.try_get_u64().ok()?), place.try_get_u128().ok()?);
-        if (writer == self.local) != (place == DEFERRED) {
+        if writer == self.local {
             return None;
         }
         let columns = row.columns.clone().map(|column| column.map(|column| column.value));
-        Some(JournalEntry { time: Time(number_of(row)), hash, work: Work::decode(columns.clone())?, shard, columns })
+        Some(JournalEntry { time: Time(number_of(row)), hash, work: Work::decode(columns)? })
     }
 
     pub(super) async fn delete_minute(&self, minute: u64, effort: Effort) -> Result<(), StoreError> {

@@ -109,7 +109,8 @@ impl Datacenters {
         };
         let journal = Journal::new(requests.clone(), id, objects_max);
         let (database, clock) = (requests.database.clone(), requests.clock.clone());
-        let copying = Requests::new(database, clock, 2 * OBJECTS_IN_FLIGHT.end(), bounds.write_deadline / 5);
+        let mut copying = Requests::new(database, clock, 2 * OBJECTS_IN_FLIGHT.end(), bounds.write_deadline / 5);
+        copying.counters = requests.counters.clone();
         let this = Self {
             id,
             requests,
@@ -300,13 +301,13 @@ impl Datacenters {
     fn status_of(&self, is_selected: &dyn Fn(&Bytes) -> bool) -> DatacenterStatus {
         let (others, unreachable, now) = (self.others(), self.unreachable(), self.now());
         let state = &self.observed().state;
-        let scan = state.needs_scan(self.id, now).then(|| match state.gap_end() > now {
+        let progress = state.progress(self.id, 0..LANES);
+        let (complete_until, failures) = (progress.position_of(is_selected), progress.failures.descriptions());
+        let scan = state.has_gap_after(complete_until, now).then(|| match state.gap_end() > now {
             true if state.get(Entry::ClocksDiffer) > Some(now) => Scan::WaitsForClocks,
             true => Scan::WaitsForUpgrade,
             false => Scan::Running,
         });
-        let progress = state.progress(self.id, 0..LANES);
-        let (complete_until, failures) = (progress.position_of(is_selected), progress.failures.descriptions());
         let lag = until(complete_until.or(state.journal_start()).unwrap_or_default(), now);
         let is_late = !unreachable.is_empty() || scan.is_some() || lag > self.delay() + LAG_TOLERANCE;
         DatacenterStatus {

@@ -9,7 +9,7 @@ use bytes::{Buf, Bytes};
 use super::journal::{self, DatacenterId, LANES, Lanes, Shard};
 use super::progress::{Failures, Progress};
 use crate::domain::dot::{ActorId, Time};
-use crate::store::cassandra::clock::earlier;
+use crate::store::cassandra::clock::{earlier, later};
 use crate::store::cassandra::database::{Change, Column, Mutation, Part, Partition, Row, RowKey};
 use crate::store::cassandra::requests::{Effort, Requests, Stream};
 use crate::store::cassandra::rows;
@@ -46,6 +46,8 @@ pub(super) enum Entry {
     Cursor(DatacenterId, usize),
     /// When a datacenter last began a successful read of all leases. It has recorded every earlier gap.
     LeasesChecked(DatacenterId),
+    /// Up to when a datacenter has copied the idempotency keys of release 0.4.0, which have no journal entries.
+    OldKeysCopied(DatacenterId),
 }
 
 impl Entry {
@@ -60,6 +62,7 @@ impl Entry {
             Self::ClocksDiffer => (6, [0, 0]),
             Self::LanePosition(datacenter, lane) => (7, [datacenter.0, lane as u64]),
             Self::Cursor(datacenter, lane) => (8, [datacenter.0, lane as u64]),
+            Self::OldKeysCopied(datacenter) => (9, [datacenter.0, 0]),
             // This row comes first, so a read with several pages cannot miss a gap that was recorded before it.
             Self::LeasesChecked(datacenter) => (-1, [datacenter.0, 0]),
         };
@@ -81,6 +84,7 @@ impl Entry {
             6 => Self::ClocksDiffer,
             7 if second < LANES as u64 => Self::LanePosition(DatacenterId(first), second as usize),
             8 if second < LANES as u64 => Self::Cursor(DatacenterId(first), second as usize),
+            9 => Self::OldKeysCopied(DatacenterId(first)),
             -1 => Self::LeasesChecked(DatacenterId(first)),
             _ => return None,
         };
@@ -114,6 +118,7 @@ pub(super) struct State {
     lanes: BTreeMap<DatacenterId, Vec<Progress>>,
     /// The actors whose last heartbeat came from release 0.4.0.
     old_servers: BTreeSet<ActorId>,
+    last_old_heartbeat: Time,
 }
 
 impl State {
@@ -132,7 +137,10 @@ impl State {
                     self.lanes_mut(of)[lane].raise_cursor(time, failures);
                 }
             }
-            Entry::Server(_, actor) if value[..] < *KNOWS_LANES => _ = self.old_servers.insert(actor),
+            Entry::Server(_, actor) if value[..] < *KNOWS_LANES => {
+                self.old_servers.insert(actor);
+                self.last_old_heartbeat = self.last_old_heartbeat.max(time);
+            }
             Entry::Server(_, actor) => _ = self.old_servers.remove(&actor),
             _ => {}
         }
@@ -169,21 +177,16 @@ impl State {
         progress
     }
 
-    fn least_cursor(&self, datacenter: DatacenterId) -> Option<Time> {
-        self.lanes.get(&datacenter)?.iter().map(|lane| lane.cursor).min()?
-    }
-
     /// A datacenter needs no journal entries before this time.
-    pub(super) fn slowest_cursor(&self, datacenter: DatacenterId) -> Time {
-        self.least_cursor(datacenter).or_else(|| self.journal_start()).unwrap_or_default()
+    pub(super) fn slowest_position(&self, datacenter: DatacenterId) -> Time {
+        self.progress(datacenter, 0..LANES).position_of(&|_| true).or_else(|| self.journal_start()).unwrap_or_default()
     }
 
-    /// Whether the journal lacks writes that a datacenter has not caught up with.
-    pub(super) fn needs_scan(&self, datacenter: DatacenterId, now: Time) -> bool {
-        let (cursor, retained_from) =
-            (self.least_cursor(datacenter), earlier(now, journal::RETENTION.saturating_sub(RETENTION_MARGIN)));
-        cursor.unwrap_or_default() < self.gap_end()
-            || cursor.or_else(|| self.journal_start()).unwrap_or_default() < retained_from
+    /// Whether the journal lacks writes after a position, which only a full scan can find.
+    pub(super) fn has_gap_after(&self, position: Option<Time>, now: Time) -> bool {
+        let retained_from = earlier(now, journal::RETENTION.saturating_sub(RETENTION_MARGIN));
+        position.unwrap_or_default() < self.gap_end()
+            || position.or_else(|| self.journal_start()).unwrap_or_default() < retained_from
     }
 
     /// The lanes of a shard that are assigned to a server, if any.
@@ -196,6 +199,12 @@ impl State {
         }
         let own = all.start.max(rank * LANES / count)..all.end.min((rank + 1) * LANES / count);
         (!own.is_empty()).then_some(own)
+    }
+
+    /// Whether the servers of release 0.4.0 had stopped by `horizon`, and their keys have not been copied since.
+    pub(super) fn must_copy_old_keys(&self, datacenter: DatacenterId, horizon: Time) -> bool {
+        let stopped = later(self.last_old_heartbeat, SILENCE_MAX);
+        stopped <= horizon && self.get(Entry::OldKeysCopied(datacenter)) < Some(stopped)
     }
 
     /// The server that reads the leases for a datacenter.

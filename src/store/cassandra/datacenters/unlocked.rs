@@ -11,9 +11,12 @@ use crate::store::cassandra::check::PAGE_ROWS;
 use crate::store::cassandra::reads::PAGE_CHUNKS;
 use crate::store::cassandra::requests::{Effort, Stream};
 use crate::store::cassandra::sections::CONTENT;
-use crate::store::cassandra::writes::Writer;
+use crate::store::cassandra::write_copies::Copies;
+use crate::store::cassandra::writes::{PIECES_TOGETHER, Writer};
 use crate::store::cassandra::{entries, rows};
 use crate::support::receipt::StoreError;
+
+const MUTATIONS_TOGETHER: usize = 64;
 
 impl Datacenters {
     /// See [`OtherDatacenters::fetch_listed`](crate::store::OtherDatacenters::fetch_listed).
@@ -78,8 +81,26 @@ fn cover_listed_siblings(context: &mut CausalContext, values_everywhere: &LiveCe
     }
 }
 
-/// Copies an object, its name and its index entries to the replicas that `effort` selects.
-pub(super) async fn replicate(writer: &Writer, name: &ObjectName, effort: Effort) -> Result<(), StoreError> {
+/// Sends the mutations of writes to the replicas that `effort` selects. Without any, this copies the whole object.
+pub(super) async fn replicate(
+    writer: &Writer,
+    name: &ObjectName,
+    copies: Copies,
+    effort: Effort,
+) -> Result<(), StoreError> {
+    if copies.iter().all(Vec::is_empty) {
+        return replicate_object(writer, name, effort).await;
+    }
+    writer.names.replicate(name, effort).await?;
+    for (step, mutations) in copies.into_iter().enumerate() {
+        for together in mutations.chunks(if step == 0 { PIECES_TOGETHER } else { MUTATIONS_TOGETHER }) {
+            writer.reader.requests.write_all(together, effort).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn replicate_object(writer: &Writer, name: &ObjectName, effort: Effort) -> Result<(), StoreError> {
     let (requests, object) = (&writer.reader.requests, rows::partition(name));
     let siblings = writer.reader.stored_siblings(name, requests.quorum_within(requests.time_left(effort))).await?;
     for sibling in siblings.iter().filter(|sibling| sibling.is_chunked()) {
@@ -88,7 +109,7 @@ pub(super) async fn replicate(writer: &Writer, name: &ObjectName, effort: Effort
     let entries = entries::of_siblings(name, writer.options.entry_shards, &siblings);
     let cells = Stream::new(object, rows::sections_to(CONTENT), PAGE_ROWS);
     tokio::try_join!(
-        writer.names.has(name, effort),
+        writer.names.replicate(name, effort),
         requests.write_all(&entries, effort),
         requests.repair(cells, effort)
     )

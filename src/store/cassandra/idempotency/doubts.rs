@@ -45,16 +45,22 @@ impl Doubts {
         self.objects().retain(|_, written| *written >= time);
     }
 
-    /// Ends the doubt about an object, if there is one. The caller has its turn.
+    pub(in crate::store::cassandra) fn contains(&self, name: &ObjectName) -> bool {
+        self.objects().contains_key(name)
+    }
+
+    /// Ends the doubt about an object, unless another write raises a new one meanwhile.
     pub(in crate::store::cassandra) async fn settle(
         &self,
         name: &ObjectName,
         reader: &Reader,
         effort: Effort,
     ) -> Result<(), StoreError> {
-        if self.objects().contains_key(name) {
-            Box::pin(repair(rows::partition(name), reader, effort)).await?;
-            self.objects().remove(name);
+        let Some(written) = self.objects().get(name).copied() else { return Ok(()) };
+        Box::pin(repair(rows::partition(name), reader, effort)).await?;
+        let mut objects = self.objects();
+        if objects.get(name) == Some(&written) {
+            objects.remove(name);
         }
         Ok(())
     }

@@ -43,6 +43,17 @@ pub(in crate::store::cassandra) struct KeyTable {
     own: Mutex<Own>,
 }
 
+/// When a reservation reads from other datacenters.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::store::cassandra) enum RemoteReads {
+    /// For a caller that holds an object's lock. The reservation fails if it needs such a read.
+    Never,
+    /// To learn the outcome of an earlier attempt.
+    IfInDoubt,
+    /// Also to exclude attempts that have not arrived.
+    Always,
+}
+
 /// What this server knows of its own attempts.
 #[derive(Default)]
 struct Own {
@@ -85,12 +96,11 @@ impl KeyTable {
     }
 
     /// Begins the only attempt with a key. If the key is used, this returns the fingerprint of that write instead.
-    /// With `is_global`, the attempt also excludes those that have not arrived from other datacenters.
     pub(in crate::store::cassandra) async fn reserve(
         self: &Arc<Self>,
         write: KeyedWrite<'_>,
         limits: KeyLimits,
-        is_global: bool,
+        remote_reads: RemoteReads,
         effort: Effort,
     ) -> Result<Result<Reservation, u64>, StoreError> {
         let [mut pause, longest] = PAUSES;
@@ -99,6 +109,9 @@ impl KeyTable {
             if found.iter().any(|row| self.is_pending_elsewhere(row))
                 && found.iter().all(|row| row.state != State::Used)
             {
+                if remote_reads == RemoteReads::Never {
+                    return Err(TIMED_OUT);
+                }
                 found = self
                     .all_attempts(&write.id, limits.retention, effort)
                     .await
@@ -112,9 +125,9 @@ impl KeyTable {
                     return Err(Cause::TooManyKeys.error());
                 }
                 let reservation = self.begin(write);
-                try_join(self.add(std::slice::from_ref(&reservation.row), effort), self.journal(&reservation.row))
-                    .await?;
-                let rivals = match is_global {
+                let row = &reservation.row;
+                try_join(self.add(std::slice::from_ref(row), effort), self.journal(row, row.begun)).await?;
+                let rivals = match remote_reads == RemoteReads::Always {
                     true => self.all_attempts(&write.id, limits.retention, effort).await?,
                     false => self.attempts(&write.id, limits.retention, effort).await?,
                 };
@@ -122,7 +135,9 @@ impl KeyTable {
                     return Ok(Ok(reservation));
                 }
             }
-            for row in found.into_iter().filter(|row| later(row.begun, self.attempt_time()) < self.now()) {
+            found
+                .retain(|row| remote_reads != RemoteReads::Never && later(row.begun, self.attempt_time()) < self.now());
+            for row in found {
                 self.settle(row, effort).await.map_err(|error| in_doubt(error, true))?;
             }
             if later(self.now(), pause) > effort.deadline {
@@ -166,11 +181,11 @@ impl KeyTable {
     }
 
     /// Asks the other datacenters to copy the key. This precedes the write, whose server may crash.
-    async fn journal(&self, row: &KeyRow) -> Result<(), StoreError> {
+    async fn journal(&self, row: &KeyRow, time: Time) -> Result<(), StoreError> {
         let Some(datacenters) = &self.reader.datacenters else { return Ok(()) };
-        let deadline = later(row.begun, self.reader.bounds.write_deadline);
+        let deadline = later(time, self.reader.bounds.write_deadline);
         let effort = Effort { deadline, ..self.requests().quorum_within(Duration::ZERO) };
-        Box::pin(datacenters.journal.append_key(&row.key.id, hour_of(row.begun), row.begun, effort)).await
+        Box::pin(datacenters.journal.append_key(&row.key.id, hour_of(row.begun), time, effort)).await
     }
 
     fn begin(self: &Arc<Self>, KeyedWrite { name, id, fingerprint }: KeyedWrite<'_>) -> Reservation {
@@ -250,7 +265,9 @@ impl KeyTable {
     pub(in crate::store::cassandra) async fn load(&self, keys: &[UsedKey]) -> Result<(), StoreError> {
         let row = |&key: &UsedKey| KeyRow { key, holder: 0, begun: key.time, state: State::Used };
         for keys in keys.chunks(LOADED_TOGETHER) {
-            self.add(&keys.iter().map(row).collect::<Vec<_>>(), self.requests().quorum_within(READ_TIME)).await?;
+            let rows: Vec<_> = keys.iter().map(row).collect();
+            self.add(&rows, self.requests().quorum_within(READ_TIME)).await?;
+            try_join_all(rows.iter().map(|row| self.journal(row, self.now()))).await?;
         }
         Ok(())
     }

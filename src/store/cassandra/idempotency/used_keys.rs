@@ -1,6 +1,6 @@
 //! Offers the [table of idempotency keys](super::key_table) to the engine.
 
-use super::key_table::{Reservation, TIMED_OUT};
+use super::key_table::{RemoteReads, Reservation, TIMED_OUT};
 use crate::domain::idempotency::UsedKey;
 use crate::domain::selection::Selection;
 use crate::store::cassandra::{CassandraStore, time_to_read};
@@ -25,7 +25,8 @@ impl UsedKeys for CassandraStore {
             }
             let effort = self.reader.requests.quorum_within(time_to_read(demand));
             let is_global = demand.is_conditional && self.options.claims;
-            Ok(match in_remote_store(self.keys.reserve(write, limits, is_global, effort)).await? {
+            let remote_reads = if is_global { RemoteReads::Always } else { RemoteReads::IfInDoubt };
+            Ok(match in_remote_store(self.keys.reserve(write, limits, remote_reads, effort)).await? {
                 Ok(held) => {
                     Reserved::Free(Box::new(FreeKey { store: self, write, limits, is_global, held: Some(held) }))
                 }
@@ -83,8 +84,13 @@ impl Attempt for FreeKey<'_> {
             // It has waited for a busy object. If a twin takes the key meanwhile, a retry learns of that.
             if held.take_if(|held| held.is_stale()).is_some() {
                 let effort = store.reader.requests.quorum_within(store.time_to_write(demand));
+                let remote_reads = match store.reader.datacenters {
+                    Some(_) if *is_global => RemoteReads::Always,
+                    Some(_) => RemoteReads::Never,
+                    None => RemoteReads::IfInDoubt,
+                };
                 *held = Some(
-                    in_remote_store(store.keys.reserve(*write, *limits, *is_global, effort))
+                    in_remote_store(store.keys.reserve(*write, *limits, remote_reads, effort))
                         .await?
                         .or(Err(TIMED_OUT))?,
                 );

@@ -125,3 +125,47 @@ async fn an_unavailable_keyspace_or_object_does_not_stop_the_catch_up_of_others(
         assert_eq!(network.now(), before, "the read waited for East, so the position has not advanced");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_cost_of_an_unavailable_keyspace_does_not_grow_with_its_backlog() {
+    let (network, east, west) = two(&[Siblings], true, false).await;
+    network.state().unavailable = Some(Part::Blob("Siblings".into()));
+    network.partition();
+    for key in 0..600 {
+        add(&east, Siblings, &key.to_string(), 1).await;
+    }
+    network.heal(Hints::LOST);
+    sleep(CAUGHT_UP_AFTER).await;
+    west.link.controls().unavailable_reads = 0;
+    sleep(NOTICED_AFTER).await;
+    let failed_reads = west.link.controls().unavailable_reads;
+    assert!((1..300).contains(&failed_reads), "{failed_reads}");
+    network.state().unavailable = None;
+    sleep(NOTICED_AFTER).await;
+    network.partition();
+    assert_eq!(Siblings.snapshot(&west).await.unwrap().len(), 600);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unavailable_keyspace_does_not_stop_the_full_scan_of_others() {
+    let (network, east, west) = two(&[Maps, Siblings], false, false).await;
+    network.partition();
+    add(&east, Maps, "old", 1).await;
+    add(&east, Siblings, "old", 1).await;
+    network.heal(Hints::LOST);
+    stop(east).await;
+    stop(west).await;
+    network.state().unavailable = Some(Part::Blob("Maps".into()));
+    let (east, west) = (start(&network, EAST).await, start(&network, WEST).await);
+    sleep(MINUTE / 2).await;
+    network.partition();
+    add(&east, Maps, "new", 1).await;
+    add(&east, Siblings, "new", 1).await;
+    for bucket in [Siblings, Maps] {
+        network.heal(Hints::LOST);
+        sleep(CAUGHT_UP_AFTER).await;
+        network.partition();
+        assert_eq!(bucket.snapshot(&west).await.unwrap().len(), 2, "{bucket:?}");
+        network.state().unavailable = None;
+    }
+}

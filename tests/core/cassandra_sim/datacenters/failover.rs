@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ombak::security::{Algorithm, Audit, RoleChange, Security};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -147,7 +148,7 @@ async fn a_remove_is_refused_if_its_context_cannot_list_what_was_shown() {
     let removal = |member: &str| json!({"update": {"all_set": {"remove": member}}});
     for (method, body) in [("POST", removal("m0")), ("POST", json!({"remove": "all_set"})), ("DELETE", json!({}))] {
         let refusal = with_fresh_context(&west, method, &path, body).await;
-        assert_eq!(refusal.body["code"], "unavailable");
+        assert_eq!(refusal.body["code"], "conflict");
         assert!(refusal.body["detail"].as_str().unwrap().contains("had not caught up"), "{refusal:?}");
     }
     assert_eq!(with_fresh_context(&west, "POST", &path, removal("local")).await.status, 204);
@@ -160,6 +161,8 @@ async fn a_remove_is_refused_if_its_context_cannot_list_what_was_shown() {
 #[tokio::test(start_paused = true)]
 async fn a_retry_counts_once_in_a_datacenter_that_has_caught_up() {
     let (network, east, west) = two(&[Counters], true, false).await;
+    // After the initial copy of all keys, only the journal delivers them.
+    sleep(NOTICED_AFTER).await;
     network.partition();
     add(&east, Counters, "1", 1).await;
     east.link.controls().timeouts = Timeouts::Objects;
@@ -194,4 +197,57 @@ async fn a_conditional_write_that_is_sent_to_both_datacenters_counts_once() {
     }
     sleep(Duration::from_secs(1)).await;
     assert_eq!(west.get(&path).await.body["value"]["left_counter"], 90);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_context_of_one_member_removes_it_from_a_large_set() {
+    let ((network, east), path) = (with_standby().await, Maps.key("k"));
+    update(&east, "k", json!({"all_set": members(300)})).await;
+    let (west, member) = (fail_over(&network).await, format!("{path}/members/m7?field=all_set"));
+    let context = west.get(&member).await.body["context"].take();
+    assert!(context.is_string());
+    let removal = json!({"update": {"all_set": {"remove": "m7"}}, "context": context});
+    assert_eq!(west.request("POST", &path, None, &removal).await.status, 204);
+    assert_eq!(west.get(&member).await.status, 404);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_remove_is_refused_if_its_listed_cells_cannot_be_found_in_time() {
+    let (network, east) = with_standby().await;
+    add(&east, Maps, "k", 1).await;
+    let west = fail_over(&network).await;
+    west.link.controls().local_read_time = Duration::from_millis(1_100);
+    let refusal = with_fresh_context(&west, "POST", &Maps.key("k"), json!({"remove": "items_set"})).await;
+    assert_eq!(refusal.body["code"], "conflict");
+    assert_eq!(items(&west, Maps, "k").await, [1].into());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_of_users_reports_an_unknown_outcome_if_it_cannot_be_verified() {
+    let (_network, east) = with_standby().await;
+    let security = Security::load(east.store.clone(), Algorithm::Pbkdf2 { iterations: 1 }).await.unwrap();
+    east.link.controls().loses_record_response = true;
+    let audit = Audit { by: String::new(), command: String::new() };
+    let adding = security.change(audit, |directory| directory.add_user("ann", RoleChange::default()));
+    let (added, ()) = tokio::join!(adding, async {
+        sleep(Duration::from_secs(1)).await;
+        east.link.controls().refuses_record_reads = true;
+    });
+    let error = added.unwrap_err().to_string();
+    assert!(error.contains("may or may not have been applied"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn keys_without_journal_entries_are_copied_once_after_an_upgrade() {
+    let (network, east, west) = two(&[Counters], true, false).await;
+    stop(west).await;
+    network.partition();
+    add(&east, Counters, "k", 1).await;
+    network.state().replicas[EAST].partitions.retain(|partition, _| !format!("{partition:?}").contains("journal"));
+    network.heal(Hints::LOST);
+    let west = start(&network, WEST).await;
+    sleep(CAUGHT_UP_AFTER).await;
+    add(&west, Counters, "k", 1).await;
+    network.repair();
+    assert_eq!(west.get(&Counters.key("k")).await.body["value"]["writes_counter"], 1);
 }

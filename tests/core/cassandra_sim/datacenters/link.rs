@@ -40,6 +40,14 @@ pub struct Controls {
     pub objects_copied: usize,
     /// Whether the response to the next successful change of a record is lost.
     pub loses_record_response: bool,
+    /// Whether reads of the records are refused.
+    pub refuses_record_reads: bool,
+    /// Whether a partition begins at the next write to a client's object.
+    pub partitions_at_write: bool,
+    /// Added to each local read of an object.
+    pub local_read_time: Duration,
+    /// The number of reads that failed because their bucket type or key was unavailable.
+    pub unavailable_reads: usize,
 }
 
 pub struct Link {
@@ -87,6 +95,7 @@ impl Link {
 
     async fn read_everywhere(&self, query: Query, timeout: Duration) -> Result<Page, DatabaseError> {
         if self.network.state().unavailable.as_ref().is_some_and(|name| query.partition.key.contains(name)) {
+            self.controls().unavailable_reads += 1;
             return Err(DatabaseError::Unavailable { wanted: 1, had: 0 });
         }
         let is_object = !is_progress(&query.partition);
@@ -107,6 +116,9 @@ impl Link {
     fn begin_write(&self, partition: &Partition) -> bool {
         let mut controls = self.controls();
         controls.statements.1 += 1;
+        if !is_progress(partition) && std::mem::take(&mut controls.partitions_at_write) {
+            self.network.partition();
+        }
         match &mut controls.writes_until_crash {
             Some(0) => self.ended.cancel(),
             Some(left) => *left -= usize::from(!is_progress(partition)),
@@ -202,6 +214,9 @@ impl Database for Link {
     }
 
     fn records(&self) -> Answer<'_, (u64, Vec<(Bytes, Bytes)>)> {
+        if self.controls().refuses_record_reads {
+            return Box::pin(async { Err(DatabaseError::Refused { reason: "refused".into() }) });
+        }
         self.everywhere(TRANSACTION_TIMEOUT, |state, _| state.records.read())
     }
 
@@ -238,7 +253,13 @@ impl Topology for Link {
         self.controls().statements.0 += 1;
         match replicas {
             Replicas::EachQuorum => Box::pin(self.read_everywhere(query, timeout)),
-            Replicas::AllLocal => self.locally(move |state| state.read(&[self.side], &query)),
+            Replicas::AllLocal => Box::pin(async move {
+                let delay = self.controls().local_read_time;
+                if !delay.is_zero() && !is_progress(&query.partition) {
+                    sleep(delay).await;
+                }
+                self.locally(move |state| state.read(&[self.side], &query)).await
+            }),
         }
     }
 

@@ -5,9 +5,11 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::buckets::Bucket::{LastWriteWins, Maps, Siblings};
-use super::network::LATENCY_MS;
-use super::scenarios::{add, items, two};
+use super::buckets::Bucket::{Counters, LastWriteWins, Maps, Siblings};
+use super::link::Timeouts;
+use super::model::NOTICED_AFTER;
+use super::network::{Hints, LATENCY_MS, WEST};
+use super::scenarios::{add, contents, items, start, stop, try_add, two};
 
 #[tokio::test(start_paused = true)]
 async fn an_unconditional_request_releases_its_lock_before_it_waits_for_the_other_datacenter() {
@@ -50,4 +52,57 @@ async fn a_write_with_a_quorum_of_all_is_in_both_datacenters_when_it_is_acknowle
     network.partition();
     assert_eq!(items(&west, Maps, "k").await, [1].into());
     assert!(Maps.listing(&west).await.unwrap().contains_key("k"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_with_a_quorum_of_all_is_acknowledged_only_when_both_datacenters_have_the_write() {
+    let (network, east, west) = two(&[Maps], true, false).await;
+    stop(west).await;
+    let (path, body) = ("/types/Maps/buckets/b/datatypes/k?w=all", json!({"update": {"items_set": {"add": "1"}}}));
+    let send = async || east.request("POST", path, Some("Idempotency-Key: 1"), &body).await.status;
+    east.link.controls().partitions_at_write = true;
+    for _ in 0..2 {
+        assert!(send().await >= 500);
+    }
+    network.heal(Hints::LOST);
+    sleep(NOTICED_AFTER).await;
+    assert_eq!(send().await, 204);
+    network.partition();
+    let west = start(&network, WEST).await;
+    assert_eq!(items(&west, Maps, "k").await, [1].into());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_quorum_of_all_includes_the_removal_of_index_entries() {
+    let (network, east, west) = two(&[LastWriteWins], true, false).await;
+    stop(west).await;
+    add(&east, LastWriteWins, "k", 1).await;
+    sleep(Duration::from_millis(LATENCY_MS.end)).await;
+    east.link.controls().partitions_at_write = true;
+    let (path, body) = ("/types/LastWriteWins/buckets/b/keys/k?w=all", json!(2));
+    let (response, ()) = tokio::join!(east.request("PUT", path, Some("x-riak-index-item_int: 2"), &body), async {
+        sleep(Duration::from_secs(1)).await;
+        network.heal(Hints::LOST);
+    });
+    assert_eq!(response.status, 204);
+    network.partition();
+    let west = start(&network, WEST).await;
+    assert_eq!(LastWriteWins.index(&west).await.unwrap(), contents(&[("k", &[2])]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn resolving_an_unknown_outcome_does_not_delay_objects_that_share_a_lock() {
+    let (network, east, _west) = two(&[Counters, Maps], true, false).await;
+    east.link.controls().timeouts = Timeouts::Objects;
+    assert_eq!(try_add(&east, Counters, "k", 1).await.body["code"], "uncertain");
+    east.link.controls().timeouts = Timeouts::None;
+    tokio::join!(add(&east, Counters, "k", 2), async {
+        sleep(Duration::from_millis(LATENCY_MS.start)).await;
+        let before = network.now();
+        // The store has 64 locks.
+        for key in 0..300 {
+            add(&east, Maps, &key.to_string(), 1).await;
+        }
+        assert_eq!(network.now(), before);
+    });
 }

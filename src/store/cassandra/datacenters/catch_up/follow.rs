@@ -1,7 +1,7 @@
 //! Works through the journal entries of this server's lanes.
 //!
-//! An entry that fails is *deferred*: it is appended to the journal again, for this datacenter only. The other entries
-//! continue, but the position of the failed entry's bucket type stays behind until a retry has succeeded.
+//! If an entry fails, the other entries continue, but the position of its bucket type stays before it. A second task
+//! reads that type's entries again from there.
 
 use std::collections::HashSet;
 use std::sync::atomic::Ordering;
@@ -10,16 +10,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::try_join;
 
-use super::{CatchUp, WINDOW_PERMITS};
+use super::{CatchUp, WINDOW_PERMITS, describe_failure, describe_object};
 use crate::domain::dot::Time;
 use crate::domain::key::DEFAULT_TYPE;
-use crate::domain::printable;
 use crate::store::cassandra::check::PAGE_ROWS;
-use crate::store::cassandra::clock::until;
 use crate::store::cassandra::database::{Part, Row};
 use crate::store::cassandra::datacenters::OBJECTS_IN_FLIGHT;
 use crate::store::cassandra::datacenters::journal::{Journal, JournalEntry, Lanes, Shard, Work};
-use crate::store::cassandra::datacenters::progress::{Failures, Progress};
+use crate::store::cassandra::datacenters::progress::{Failure, Failures, Progress};
 use crate::store::cassandra::datacenters::state::Entry;
 use crate::store::cassandra::idempotency::key_rows;
 use crate::store::cassandra::requests::Stream;
@@ -30,8 +28,6 @@ use crate::support::receipt::StoreError;
 
 /// The window has room for one entry per this much of the round trip, which allows 5,000 entries a second.
 const ENTRY_INTERVAL: Duration = Duration::from_micros(200);
-const RETRY_INTERVAL_SECONDS_MAX: u64 = 64;
-const SHOWN_NAME_BYTES_MAX: usize = 100;
 
 impl CatchUp<'_> {
     /// The lanes of a shard that are assigned to this server. A server with a wrong clock has no grant, and so no lane.
@@ -43,31 +39,78 @@ impl CatchUp<'_> {
     /// Relays a shard's entries up to the horizon.
     pub(super) async fn follow(&self, shard: Shard) -> Result<(), StoreError> {
         let (datacenters, horizon) = (self.datacenters, self.horizon());
-        while let Some(lanes) = self.own_lanes(shard).filter(|_| !self.needs_scan()) {
-            let Progress { position, cursor, mut failures } =
-                datacenters.observed().state.progress(datacenters.id, lanes.clone());
-            let start = datacenters.observed().state.journal_start().unwrap_or_default();
-            let (position, cursor) = (position.unwrap_or(start), cursor.unwrap_or(start));
+        while let Some(lanes) = self.own_lanes(shard).filter(|_| !self.is_stopped_by_gap()) {
+            let Progress { cursor, mut failures, .. } = self.progress(lanes.clone());
+            let cursor = cursor.or_else(|| datacenters.observed().state.journal_start()).unwrap_or_default();
             if cursor >= horizon {
                 break;
             }
-            let retry_seconds = (until(position, cursor).as_secs() / 8).next_power_of_two();
-            let retry_interval = Duration::from_secs(retry_seconds.min(RETRY_INTERVAL_SECONDS_MAX));
-
-            let (mut pages, end) = Journal::open(shard, cursor, horizon);
-            let mut page = pages.next(&datacenters.requests, self.everywhere()?).await?;
-            while !page.is_empty() {
-                let entries = self.open_entries(&page, shard, &lanes);
-                let relaying = try_join_all(entries.iter().map(|it| self.relay_or_defer(it, horizon, retry_interval)));
-                let (deferred, next) =
-                    try_join(relaying, pages.next(&datacenters.requests, self.everywhere()?)).await?;
-                deferred.iter().for_each(|deferred| failures.join(deferred));
-                page = next;
-            }
-            failures.forget_until(end);
+            let (new_failures, end) = self.relay_period(shard, &lanes, None, cursor, horizon).await?;
+            failures.0.retain(|bucket_type, failure| {
+                if let Some((position, description)) = self.retried.get(&(lanes.clone(), bucket_type.clone()))
+                    && position >= failure.after
+                {
+                    (failure.after, failure.description) = (position, description);
+                }
+                failure.after < failure.until
+            });
+            failures.join(&new_failures);
             self.advance(shard, lanes, end, &failures).await?;
         }
         Ok(())
+    }
+
+    /// Relays the entries of failed bucket types again. [`follow`](Self::follow) publishes the result.
+    pub(super) async fn retry_failures(&self, shard: Shard) -> Result<(), StoreError> {
+        let Some(lanes) = self.own_lanes(shard) else { return Ok(()) };
+        let progress = self.progress(lanes.clone());
+        for (bucket_type, failure) in &progress.failures.0 {
+            let position = progress.position_of(&|it| it == bucket_type);
+            let Some(mut position) = position.filter(|_| !self.has_gap_after(position)) else { continue };
+            let (key, until) = ((lanes.clone(), bucket_type.clone()), failure.until.min(self.horizon()));
+            let mut description = failure.description.clone();
+            // The first failed entry is tried alone, so the cost of an outage does not grow with its backlog.
+            let mut limit = Time(position.0 + 1);
+            while position < until {
+                let (mut failures, end) = self.relay_period(shard, &lanes, Some(bucket_type), position, limit).await?;
+                if let Some(failure) = failures.0.remove(bucket_type) {
+                    (position, description) = (failure.after, failure.description);
+                    break;
+                }
+                (position, limit) = (end, until);
+                self.retried.insert(key.clone(), (position, description.clone()));
+            }
+            self.retried.insert(key, (position, description));
+        }
+        Ok(())
+    }
+
+    /// Relays the entries after `after`, up to `until` or the end of their minute. Also returns that end.
+    async fn relay_period(
+        &self,
+        shard: Shard,
+        lanes: &Lanes,
+        only_type: Option<&Bytes>,
+        after: Time,
+        until: Time,
+    ) -> Result<(Failures, Time), StoreError> {
+        let (requests, horizon, mut failures) = (&self.datacenters.requests, self.horizon(), Failures::default());
+        let (mut pages, end) = Journal::open(shard, after, until);
+        let mut page = pages.next(requests, self.everywhere()?).await?;
+        while !page.is_empty() {
+            let mut entries = self.open_entries(&page, shard, lanes);
+            entries.retain(|entry| only_type.is_none_or(|only| subject_of(&entry.work).0 == *only));
+            let relaying = try_join_all(entries.iter().map(|entry| self.try_relay(entry, horizon)));
+            let (errors, next) = try_join(relaying, pages.next(requests, self.everywhere()?)).await?;
+            for (entry, error) in entries.iter().zip(errors) {
+                let Some(error) = error else { continue };
+                let (bucket_type, subject) = subject_of(&entry.work);
+                let description = describe_failure(&bucket_type, &subject, &error);
+                failures.add(&bucket_type, &Failure { after: entry.time.previous(), until: end, description });
+            }
+            page = next;
+        }
+        Ok((failures, end))
     }
 
     /// The entries in a page that still need work.
@@ -78,54 +121,45 @@ impl CatchUp<'_> {
                 && self.relayed.get(&entry.hash) < Some(entry.time)
                 && hashes.insert(entry.hash)
         };
-        page.iter().filter_map(|row| self.datacenters.journal.decode(shard, row)).filter(is_open).collect()
+        page.iter().filter_map(|row| self.datacenters.journal.decode(row)).filter(is_open).collect()
     }
 
     async fn advance(&self, shard: Shard, lanes: Lanes, end: Time, failures: &Failures) -> Result<(), StoreError> {
         let (datacenters, id) = (self.datacenters, self.datacenters.id);
+        let mut entries = Vec::new();
         if !failures.is_empty() {
-            let entries: Vec<_> = lanes.map(|lane| (Entry::Cursor(id, lane), end)).collect();
-            return datacenters.record_with(&entries, failures.encode()).await;
-        }
-        if lanes == shard.lanes() {
+            let cursors: Vec<_> = lanes.map(|lane| (Entry::Cursor(id, lane), end)).collect();
+            datacenters.record_with(&cursors, failures.encode()).await?;
+        } else if lanes == shard.lanes() {
             return datacenters.record(&[(Entry::Position(id, shard), end)]).await;
+        } else {
+            entries.extend(lanes.map(|lane| (Entry::LanePosition(id, lane), end)));
         }
-        let mut entries: Vec<_> = lanes.map(|lane| (Entry::LanePosition(id, lane), end)).collect();
         // Release 0.4.0 reads only the positions of whole shards.
-        let of_shard = datacenters.observed().state.progress(id, shard.lanes()).position;
+        let of_shard = self.progress(shard.lanes()).position_of(&|_| true);
         entries.extend(of_shard.map(|time| (Entry::Position(id, shard), time)));
-        datacenters.record(&entries).await
+        if entries.is_empty() { Ok(()) } else { datacenters.record(&entries).await }
     }
 
-    async fn relay_or_defer(
-        &self,
-        entry: &JournalEntry,
-        horizon: Time,
-        retry_interval: Duration,
-    ) -> Result<Failures, StoreError> {
+    /// Returns the entry's error, if any. Fails only if a datacenter is unreachable.
+    async fn try_relay(&self, entry: &JournalEntry, horizon: Time) -> Result<Option<StoreError>, StoreError> {
         let wanted = (self.datacenters.round_trip().as_micros() / ENTRY_INTERVAL.as_micros()) as usize;
         let window = wanted.clamp(*OBJECTS_IN_FLIGHT.start(), *OBJECTS_IN_FLIGHT.end());
         let _share = self.window.acquire_many((WINDOW_PERMITS / window) as u32).await;
 
-        let Err(error) = Box::pin(self.relay(entry, horizon)).await else { return Ok(Failures::default()) };
-        if !self.datacenters.are_reachable() {
-            return Err(error);
+        if let Err(error) = Box::pin(self.relay(entry)).await {
+            return if self.datacenters.are_reachable() { Ok(Some(error)) } else { Err(error) };
         }
-        let effort = self.datacenters.requests.quorum_within(self.datacenters.bounds.write_deadline);
-        let retry = Box::pin(self.datacenters.journal.defer(entry, retry_interval, effort)).await?;
-        let (bucket_type, subject) = subject_of(&entry.work);
-        let description =
-            format!("{subject} in bucket type {}: {}", shown(&bucket_type), printable::line(error.to_string()));
-        Ok(Failures::one(&bucket_type, retry, description))
+        self.relayed.insert(entry.hash, horizon);
+        Ok(None)
     }
 
-    async fn relay(&self, entry: &JournalEntry, horizon: Time) -> Result<(), StoreError> {
+    async fn relay(&self, entry: &JournalEntry) -> Result<(), StoreError> {
         let requests = &self.datacenters.copying;
         match &entry.work {
             Work::Object(name) => {
                 self.reconcile(name).await?;
                 self.writer.changes.append_now(name, self.writer.changes.covers(&name.bucket)).await?;
-                self.relayed.insert(entry.hash, horizon);
                 Ok(())
             }
             Work::Removal(removal) => requests.write(removal, self.local()).await,
@@ -147,19 +181,11 @@ impl CatchUp<'_> {
 /// The bucket type whose keyspace the work needs, and a description for operators.
 fn subject_of(work: &Work) -> (Bytes, String) {
     match work {
-        Work::Object(name) => (
-            name.bucket.bucket_type.clone(),
-            format!("key {} of bucket {}", shown(&name.key), shown(&name.bucket.bucket)),
-        ),
+        Work::Object(name) => (name.bucket.bucket_type.clone(), describe_object(name)),
         Work::Removal(removal) => match &removal.partition.key[..] {
             [Part::Blob(bucket_type), ..] => (bucket_type.clone(), "an index entry".to_owned()),
             _ => Default::default(),
         },
         Work::Key { .. } => (Bytes::from_static(DEFAULT_TYPE), "an idempotency key".to_owned()),
     }
-}
-
-fn shown(name: &[u8]) -> String {
-    let (start, rest) = name.split_at(name.len().min(SHOWN_NAME_BYTES_MAX));
-    format!("`{}{}`", printable::line(start), if rest.is_empty() { "" } else { "..." })
 }

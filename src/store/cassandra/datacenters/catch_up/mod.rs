@@ -4,6 +4,7 @@
 //! if two servers work on the same lane for a while.
 
 mod follow;
+mod scan;
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
@@ -13,32 +14,31 @@ use quick_cache::sync::Cache;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{sleep, timeout};
 
-use super::journal::{self, DatacenterId};
+use super::journal::{self, DatacenterId, LANES, Lanes};
+use super::progress::Progress;
 use super::state::Entry;
 use super::{Datacenters, PERIOD, REQUIRED_READ_TIME};
 use crate::domain::dot::Time;
-use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::key::ObjectName;
+use crate::domain::printable;
 use crate::domain::selection::Selection;
 use crate::store::ResolveRace;
-use crate::store::cassandra::change_rows::{minute_of, number_of, start_of};
-use crate::store::cassandra::check::{PAGE_ROWS, whole_name};
+use crate::store::cassandra::change_rows::{minute_of, start_of};
 use crate::store::cassandra::clock::{earlier, later};
-use crate::store::cassandra::database::{Partition, Replicas, Slice, Table};
+use crate::store::cassandra::database::Replicas;
 use crate::store::cassandra::entries;
-use crate::store::cassandra::idempotency::key_rows;
 use crate::store::cassandra::marked_presence;
 use crate::store::cassandra::reads::{PAGE_CHUNKS, is_living};
 use crate::store::cassandra::requests::{Effort, READ_TIME, Stream};
 use crate::store::cassandra::rows;
-use crate::store::cassandra::sections::KEYS;
 use crate::store::cassandra::writes::Writer;
 use crate::support::join::{join_all, try_join_all};
 use crate::support::receipt::StoreError;
 
 /// Each entry in flight holds an equal share of these permits, so the window can change size at any time.
 const WINDOW_PERMITS: usize = 1 << 20;
-/// How many keys or buckets a scan handles in one step.
-const SCANNED_TOGETHER: usize = 128;
+const SHOWN_NAME_BYTES_MAX: usize = 100;
+const RETRIED_TYPES_MAX: usize = 10_000;
 const RELAYED_OBJECTS_MAX: usize = 100_000;
 /// Entries are kept for this long after every datacenter has read them, in case a datacenter was just added.
 const TRIM_DELAY: Duration = Duration::from_secs(600);
@@ -52,8 +52,10 @@ struct CatchUp<'a> {
     writer: &'a Writer,
     resolve: &'a ResolveRace,
     is_closed: &'a AtomicBool,
-    /// For recently relayed objects, the time up to which their entries need no more work.
+    /// For recently relayed work, the time up to which its entries need no more work.
     relayed: Cache<u128, Time>,
+    /// The position that the retries of a bucket type have reached, and a description of the last failure.
+    retried: Cache<(Lanes, Bytes), (Time, String)>,
     /// Limits the memory for chunks.
     large_value: Mutex<()>,
     /// Limits the journal entries in flight.
@@ -72,17 +74,21 @@ pub(in crate::store::cassandra) async fn run(writer: &Writer, resolve: &ResolveR
         resolve,
         is_closed,
         relayed,
+        retried: Cache::new(RETRIED_TYPES_MAX),
         large_value: ().into(),
         window,
         copied_hour: 0.into(),
     };
     let following = journal::shards().map(|shard| this.repeat(move || this.follow(shard)));
+    let retrying = journal::shards().map(|shard| this.repeat(move || this.retry_failures(shard)));
     tokio::join!(
         join_all(following),
+        join_all(retrying),
         this.repeat(|| this.announce()),
         this.repeat(|| this.check_leases()),
         this.repeat(|| this.check_failures()),
         this.repeat(|| this.scan()),
+        this.repeat(|| this.copy_old_keys()),
         this.repeat(|| this.trim())
     );
 }
@@ -149,7 +155,7 @@ impl CatchUp<'_> {
         datacenters.record(&[(Entry::LeasesChecked(datacenters.id), started)]).await
     }
 
-    /// Fails while entries are deferred, so that a lasting failure is logged.
+    /// Fails while a bucket type has a failure, so that a lasting failure is logged.
     async fn check_failures(&self) -> Result<(), StoreError> {
         let failure = self.is_first_server().then(|| self.datacenters.status().failures.pop()).flatten();
         failure.map_or(Ok(()), |failure| Err(StoreError::failed(format!("cannot copy {failure}"))))
@@ -169,8 +175,17 @@ impl CatchUp<'_> {
         earlier(datacenters.now(), datacenters.delay()).min(earlier(probed.min(checked), margin))
     }
 
-    fn needs_scan(&self) -> bool {
-        self.datacenters.observed().state.needs_scan(self.datacenters.id, self.datacenters.now())
+    fn progress(&self, lanes: Lanes) -> Progress {
+        self.datacenters.observed().state.progress(self.datacenters.id, lanes)
+    }
+
+    fn has_gap_after(&self, position: Option<Time>) -> bool {
+        self.datacenters.observed().state.has_gap_after(position, self.datacenters.now())
+    }
+
+    /// Whether no bucket type can follow the journal before a full scan.
+    fn is_stopped_by_gap(&self) -> bool {
+        self.has_gap_after(self.progress(0..LANES).cursor)
     }
 
     /// Copies an object from the other datacenters, and updates its name and its index entries.
@@ -205,129 +220,13 @@ impl CatchUp<'_> {
         Ok(())
     }
 
-    /// Reconciles every object if the journal has a gap. This invalidates feed tokens and search indexes.
-    async fn scan(&self) -> Result<(), StoreError> {
-        let (datacenters, horizon) = (self.datacenters, self.horizon());
-        let gap_end = datacenters.observed().state.gap_end();
-        if !self.is_first_server() || !self.needs_scan() || horizon < gap_end || !datacenters.are_reachable() {
-            return Ok(());
-        }
-        tracing::info!("comparing all objects with the other datacenters, because the journal has a gap");
-        for bucket_type in datacenters.requests.database.bucket_types().await.map_err(|error| error.told(true))? {
-            self.scan_type(bucket_type).await?;
-        }
-        self.scan_unlisted().await?;
-        self.scan_indexes().await?;
-        self.scan_keys().await?;
-        let positions = journal::shards().map(|shard| (Entry::Position(datacenters.id, shard), horizon));
-        let entries: Vec<_> = positions.chain([(Entry::Scanned(datacenters.id), datacenters.now())]).collect();
-        self.retry(|| datacenters.record(&entries)).await?;
-        tracing::info!("all objects have been compared with the other datacenters");
-        Ok(())
-    }
-
-    async fn scan_type(&self, bucket_type: Bytes) -> Result<(), StoreError> {
-        let mut after = None;
-        loop {
-            let list =
-                || async { self.writer.names.buckets(&bucket_type, after.as_ref(), 1, self.everywhere()?).await };
-            let Some(bucket) = self.retry(list).await?.pop() else { return Ok(()) };
-            self.scan_bucket(BucketName { bucket_type: bucket_type.clone(), bucket: bucket.clone() }).await?;
-            after = Some(bucket);
-        }
-    }
-
-    async fn scan_bucket(&self, bucket: BucketName) -> Result<(), StoreError> {
-        let mut after = None;
-        loop {
-            let list = || async {
-                self.writer.names.keys(&bucket, after.as_ref(), SCANNED_TOGETHER, self.everywhere()?).await
-            };
-            let keys = self.retry(list).await?;
-            let mut names: Vec<_> = keys.into_iter().map(|key| ObjectName { bucket: bucket.clone(), key }).collect();
-            try_join_all(names.iter().map(|name| self.retry(move || self.reconcile(name)))).await?;
-            if names.len() < SCANNED_TOGETHER {
-                return Ok(());
-            }
-            after = names.pop().map(|name| name.key);
-        }
-    }
-
-    /// Finds local objects that no listing has. Another datacenter has deleted them, or 0.3.0 has lost their names.
-    async fn scan_unlisted(&self) -> Result<(), StoreError> {
-        let mut after = None;
-        loop {
-            let (partitions, next) = self.retry(|| self.writer.partitions(Table::Objects, after.clone())).await?;
-            let names: Vec<_> = partitions.iter().filter_map(whole_name).collect();
-            for together in names.chunks(SCANNED_TOGETHER) {
-                try_join_all(together.iter().map(|name| self.retry(move || self.reconcile_unlisted(name)))).await?;
-            }
-            after = next;
-            if after.is_none() {
-                return Ok(());
-            }
-        }
-    }
-
-    async fn reconcile_unlisted(&self, name: &ObjectName) -> Result<(), StoreError> {
-        match self.writer.reader.exists(name, self.local()).await {
-            Ok(true) if self.writer.names.has(name, self.local()).await? => Ok(()),
-            Ok(true) => self.reconcile(name).await,
-            // The listing has copied the deletion of the object's heads, but not the deletion of its content.
-            Ok(false) => self.datacenters.copy(name, Effort::LISTING).await.map(drop),
-            Err(StoreError::Damaged { .. }) => Ok(()),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Copies the removals of index entries from the other datacenters.
-    async fn scan_indexes(&self) -> Result<(), StoreError> {
-        let mut after = None;
-        loop {
-            let (partitions, next) = self.retry(|| self.writer.partitions(Table::Terms, after.clone())).await?;
-            for partition in partitions {
-                self.copy_rows(partition, Slice::of(Vec::new())).await?;
-            }
-            after = next;
-            if after.is_none() {
-                return Ok(());
-            }
-        }
-    }
-
-    /// Copies the idempotency keys from the other datacenters.
-    async fn scan_keys(&self) -> Result<(), StoreError> {
-        let list = || async {
-            let hours = Stream::new(key_rows::hours(), rows::section(KEYS), PAGE_ROWS);
-            self.datacenters.requests.rows(hours, self.everywhere()?).await
-        };
-        for row in self.retry(list).await? {
-            let hour = number_of(&row).cast_signed();
-            let copy = |shard| self.copy_rows(key_rows::partition(hour, shard), rows::section(KEYS));
-            try_join_all((0..key_rows::SHARDS).map(copy)).await?;
-        }
-        Ok(())
-    }
-
-    async fn copy_rows(&self, partition: Partition, rows: Slice) -> Result<(), StoreError> {
-        let stream = Mutex::new(Stream::new(partition, rows, PAGE_ROWS));
-        let copy_page = || async {
-            let mut stream = stream.lock().await;
-            stream.go_on(&self.datacenters.requests, self.everywhere()?).await?;
-            stream.rows.clear();
-            Ok(stream.is_ended)
-        };
-        while !self.retry(copy_page).await? {}
-        Ok(())
-    }
-
     /// Deletes the oldest minute of the journal, once every datacenter has read it or its retention has ended.
     async fn trim(&self) -> Result<(), StoreError> {
         let datacenters = self.datacenters;
         let all = datacenters.others().into_iter().map(|other| DatacenterId::of(&other)).chain([datacenters.id]);
         let (oldest, read_by_all) = {
             let state = &datacenters.observed().state;
-            (state.get(Entry::Trimmed).or(state.journal_start()), all.map(|id| state.slowest_cursor(id)).min())
+            (state.get(Entry::Trimmed).or(state.journal_start()), all.map(|id| state.slowest_position(id)).min())
         };
         let Some(minute) = oldest.map(minute_of).filter(|_| self.is_first_server()) else { return Ok(()) };
         let needed_from =
@@ -338,4 +237,17 @@ impl CatchUp<'_> {
         datacenters.journal.delete_minute(minute, self.local()).await?;
         datacenters.record(&[(Entry::Trimmed, start_of(minute + 1))]).await
     }
+}
+
+fn describe_object(name: &ObjectName) -> String {
+    format!("key {} of bucket {}", shown(&name.key), shown(&name.bucket.bucket))
+}
+
+fn describe_failure(bucket_type: &[u8], subject: &str, error: &StoreError) -> String {
+    format!("{subject} in bucket type {}: {}", shown(bucket_type), printable::line(error.to_string()))
+}
+
+fn shown(name: &[u8]) -> String {
+    let (start, rest) = name.split_at(name.len().min(SHOWN_NAME_BYTES_MAX));
+    format!("`{}{}`", printable::line(start), if rest.is_empty() { "" } else { "..." })
 }
