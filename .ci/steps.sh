@@ -132,7 +132,7 @@ case $1 in
             tests/support/cargo_test.sh --test whole -- failover::{random_schedules,failover_and_failback} ;;
     datacenters) in_datacenters datacenters::partitions_lose_nothing ;;
     datacenters-operations)
-        in_datacenters datacenters::{cut_off,operations}:: --skip an_earlier_release --skip a_lost_datacenter
+        in_datacenters datacenters::{catch_up,cut_off,operations}:: --skip an_earlier_release --skip a_lost_datacenter
         in_datacenters --ignored datacenters::operations::a_lost_datacenter ;;
     # tests/long.sh builds the earlier releases.
     datacenters-upgrade) tests/long.sh datacenters_upgrade ;;
@@ -202,7 +202,7 @@ case $1 in
         cargo_test --test server -- migration::any_store::passes::{a_pass_replaces,large_objects} ;;
     # tests/long.sh has the large values and the copies too.
     cassandra-whole)
-        OMBAK_WHOLE_ACTIVITIES=small-objects,sets,expiry,deadlines,transfers,http,v1,listings,index-queries,parts,watches,monitors,properties,consistent,batches,retries,changes,search,administration,backup,stop \
+        OMBAK_WHOLE_ACTIVITIES=small-objects,sets,queues,expiry,deadlines,transfers,http,v1,listings,index-queries,parts,watches,monitors,properties,consistent,batches,retries,changes,search,administration,backup,stop \
             whole 25 promises ;;
     # Two of these tests start their own nodes, with shifted clocks.
     cassandra-releases) cargo_test --test cassandra releases:: ;;

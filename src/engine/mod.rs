@@ -59,6 +59,7 @@ use self::watch::watched::Watched;
 use crate::domain::context::{CausalContext, ContextError, ObjectIdentity};
 use crate::domain::delta::Delta;
 use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::listed_cells::ListedCells;
 use crate::domain::object;
 use crate::domain::props::{BucketProps, SyncOnWrite};
 use crate::domain::quorum::Level;
@@ -68,7 +69,7 @@ use crate::store::used_keys::{Attempt, KeyLimits};
 use crate::store::write_budget::WritePermit;
 use crate::store::{Demand, Snapshot, Store};
 use crate::support::budget::MemoryBudget;
-use crate::support::receipt::Receipt;
+use crate::support::receipt::{Cause, Receipt};
 use crate::support::telemetry::measure::Measure;
 use crate::support::telemetry::metrics;
 use crate::support::telemetry::task::AbortOnDropHandle;
@@ -306,7 +307,11 @@ impl Inner {
             Some(budget) => Some(budget.acquire_within(bytes, patience).await.map_err(|_| EngineError::Timeout)?),
             None => None,
         };
-        Ok(ObjectPermit { _lock: self.locks.lock(name, patience).await?, _write: write })
+        let permit = ObjectPermit { _lock: self.locks.lock(name, patience).await?, _write: write };
+        if self.store.abilities().datacenters.is_none() {
+            return Ok(permit);
+        }
+        Box::pin(self.resolve_doubts(permit, name, patience)).await
     }
 
     /// Reads the selected cells of an object, and writes the delta that `resolve` makes of them. The caller holds a
@@ -422,7 +427,7 @@ impl Inner {
     fn context(&self, name: &ObjectName, bytes: &[u8]) -> Result<CausalContext, EngineError> {
         // The bytes after the longest allowed context are not read.
         let bytes_max = CausalContext::bytes_of(self.options.context_actors_max);
-        let read = bytes.get(..bytes_max).unwrap_or(bytes);
+        let read = bytes.get(..bytes_max + ListedCells::BYTES_MAX).unwrap_or(bytes);
         let mut context = CausalContext::decode(read, || ObjectIdentity::of(name)).or_else(|error| match error {
             ContextError::Checksum if bytes.len() > bytes_max => {
                 Err(EngineError::TooManyActors(CausalContext::actors_in(bytes)))
@@ -430,6 +435,13 @@ impl Inner {
             _ if is_riak_clock(bytes) => Ok(CausalContext::new()),
             other => Err(other.into()),
         })?;
+        if context.entries().len() > self.options.context_actors_max {
+            return Err(EngineError::TooManyActors(context.entries().len()));
+        }
+        // The data has moved to a store that would ignore the list.
+        if context.listed().is_some() && self.store.abilities().datacenters.is_none() {
+            return Err(Cause::IncompleteContext.error().into());
+        }
         self.clock.clamp(&mut context)?;
         self.store.note_seen(name, &context);
         Ok(context)

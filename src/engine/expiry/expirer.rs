@@ -350,6 +350,7 @@ async fn sweep(inner: &Inner, name: &ObjectName) -> Result<Duration, EngineError
     if !due_in.is_zero() {
         return Ok(due_in);
     }
+    let consulted = inner.clock.now();
     match inner.consult_datacenters(name).await {
         // The unreachable datacenter may have renewed the object. A later search decides.
         Err(error) if Cause::of(&error) == Some(Cause::DatacenterUnreachable) => return Ok(Duration::MAX),
@@ -358,8 +359,12 @@ async fn sweep(inner: &Inner, name: &ObjectName) -> Result<Duration, EngineError
     let _permit = inner.uncounted_permit(name, 0, demand.timeout).await?;
     // The property may have changed meanwhile, also at another server.
     inner.buckets.catch_up().await;
-    let Some((expiry, margin)) = rule() else { return Ok(Duration::MAX) };
-    inner.remove_expired(name, (&expiry, margin), demand).await.map(|()| Duration::ZERO)
+    // The other datacenters were not asked for a new deadline register.
+    let Some((expiry, margin)) = rule().filter(|(new, _)| new.register() == expiry.register()) else {
+        return Ok(Duration::MAX);
+    };
+    let is_decided = inner.remove_expired(name, (&expiry, margin), consulted, demand).await?;
+    Ok(if is_decided { Duration::ZERO } else { Duration::MAX })
 }
 
 #[cfg(test)]

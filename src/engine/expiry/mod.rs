@@ -125,22 +125,41 @@ impl Inner {
     ) -> Result<ObjectPermit<'_>, EngineError> {
         let permit = self.bare_permit(name, brought_bytes, demand.timeout).await?;
         let expiry = self.expiry(props);
-        if expiry.is_on() {
-            // The future is large, and most writes do not need it.
-            Box::pin(self.remove_expired(name, (&expiry, Duration::ZERO), demand)).await?;
+        if !expiry.is_on() {
+            return Ok(permit);
         }
-        Ok(permit)
+        // An update does not renew a deadline, so it would vanish with an expired map that stays.
+        let must_remove = demand.is_conditional || expiry.register().is_some();
+        // The future is large, and most writes do not need it.
+        Box::pin(async move {
+            let (mut permit, mut consulted) = (permit, Time::default());
+            while !self.remove_expired(name, (&expiry, Duration::ZERO), consulted, demand).await? {
+                drop(permit);
+                consulted = self.clock.now();
+                let outcome = self.consult_datacenters(name).await;
+                permit = self.uncounted_permit(name, brought_bytes, demand.timeout).await?;
+                match outcome {
+                    // The unreachable datacenter may have renewed the object, so it stays.
+                    Err(error) if !must_remove && Cause::of(&error) == Some(Cause::DatacenterUnreachable) => {
+                        break;
+                    }
+                    outcome => outcome?,
+                }
+            }
+            Ok(permit)
+        })
+        .await
     }
 
-    /// Removes an object if it has been expired for longer than `margin`. The caller holds a permit for it.
+    /// Removes an object if it has been expired for longer than `margin`. The caller holds a permit for it. Returns
+    /// `false` instead if another datacenter could have renewed the object since the caller `consulted` it.
     pub(super) async fn remove_expired(
         &self,
         name: &ObjectName,
         (expiry, margin): (&Expiry, Duration),
+        consulted: Time,
         demand: Demand,
-    ) -> Result<(), EngineError> {
-        // An update does not renew a deadline, so it would vanish with an expired map that stays.
-        let must_remove = demand.is_conditional || expiry.register().is_some();
+    ) -> Result<bool, EngineError> {
         // The removal excludes conditional updates by servers whose clocks are behind. Such an update would survive
         // without the register, and never expire.
         let is_conditional = demand.is_conditional && expiry.register().is_some();
@@ -150,38 +169,20 @@ impl Inner {
         if self.store.abilities().ages.is_some() {
             let lifetime = self.lifetime(name, expiry, demand, &mut Receipt::default()).await?;
             if lifetime.is_none_or(|it| it.is_alive(self.clock.wall().saturating_sub(margin))) {
-                return Ok(());
+                return Ok(true);
             }
         }
         // A datacenter that has missed a shortened deadline can extend it at any later time, so it must be consulted.
         let complete_until = self.store.abilities().datacenters.map(|datacenters| datacenters.complete_until(name));
         let known_until = complete_until.map(|time| if expiry.register().is_some() { Time(0) } else { time });
         let demand = Demand { is_conditional, ..demand };
-        if self.remove_if_certain(name, (expiry, margin), known_until, demand).await? {
-            return Ok(());
-        }
-        match self.consult_datacenters(name).await {
-            Ok(()) => self.remove_if_certain(name, (expiry, margin), None, demand).await.map(drop),
-            // The unreachable datacenter may have renewed the object, so it stays.
-            Err(error) if !must_remove && Cause::of(&error) == Some(Cause::DatacenterUnreachable) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    /// Removes an expired object. Returns `false` instead if a write after `known_until` could have renewed it.
-    async fn remove_if_certain(
-        &self,
-        name: &ObjectName,
-        (expiry, margin): (&Expiry, Duration),
-        known_until: Option<Time>,
-        demand: Demand,
-    ) -> Result<bool, EngineError> {
         let mut is_certain = true;
         let resolve = |seen: LiveCells| {
             let expired = expiry.lifetime(&seen).filter(|it| !it.is_alive(self.clock.wall().saturating_sub(margin)));
             let Some(renewable_until) = expired.and_then(|it| it.renewable_until()) else { return Ok(None) };
-            is_certain =
-                known_until.is_none_or(|time| Duration::from_micros(time.0).saturating_sub(margin) > renewable_until);
+            let cutoff = |time: Time| Duration::from_micros(time.0).saturating_sub(margin);
+            is_certain = known_until.is_none_or(|time| cutoff(time) > renewable_until)
+                || expired.is_some_and(|it| !it.is_alive(cutoff(consulted)));
             if !is_certain {
                 return Ok(None);
             }

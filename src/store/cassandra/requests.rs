@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::churn::Churn;
 use super::clock::{Clock, later, until};
 use super::counters::Counters;
 use super::database::{
@@ -73,13 +74,14 @@ pub(super) async fn repeated<T, F: Future<Output = Result<T, DatabaseError>>>(
 pub(super) struct Requests {
     pub(super) database: Arc<dyn Database>,
     pub(super) clock: Arc<dyn Clock>,
-    pub(super) counters: Counters,
+    pub(super) counters: Arc<Counters>,
     /// These limit the number of requests at the same time, and of those of listings among them.
     under_way: Semaphore,
     of_listings: Semaphore,
     /// A request is not repeated in this time before its deadline.
     last_moment: Duration,
     heavy: HeavyPartitions,
+    pub(super) churn: Churn,
 }
 
 impl Requests {
@@ -92,11 +94,12 @@ impl Requests {
         Self {
             database,
             clock,
-            counters: Counters::default(),
+            counters: Arc::default(),
             under_way: Semaphore::new(under_way_max),
             of_listings: Semaphore::new(under_way_max.div_ceil(LISTINGS_SHARE)),
             last_moment,
             heavy: HeavyPartitions::new(),
+            churn: Churn::new(),
         }
     }
 
@@ -144,6 +147,7 @@ impl Requests {
             let _room = self.room(effort).await?;
             let Err(error) = self.database.write(mutation, effort.consistency, self.time_left(effort)).await else {
                 work::note_written(mutation.changes.len() as u64);
+                self.churn.record(mutation);
                 return Ok(());
             };
             attempts += 1;
@@ -161,6 +165,15 @@ impl Requests {
         let written = join_all(mutations.iter().map(|mutation| self.write(mutation, effort))).await;
         let is_begun = !written.iter().all(|written| written.as_ref().is_err_and(StoreError::is_certain));
         written.into_iter().collect::<Result<(), _>>().map_err(|error| in_doubt(error, is_begun))
+    }
+
+    /// Reads a stream and discards its rows, so that read repair copies them to the replicas that `effort` selects.
+    pub(super) async fn repair(&self, mut stream: Stream, effort: Effort) -> Result<(), StoreError> {
+        while !stream.is_ended {
+            stream.go_on(self, effort).await?;
+            stream.rows.clear();
+        }
+        Ok(())
     }
 
     /// All rows of a stream.

@@ -30,6 +30,10 @@ pub(crate) enum Cause {
     NotClaimed,
     /// A stored map is too large to be compared with its replacement.
     MapTooLarge,
+    /// A context does not identify all cells that its client was shown, so a remove would miss some.
+    IncompleteContext,
+    /// The outcome of a change to users or grants is unknown.
+    ChangeInDoubt,
     /// A write has an invalid value in the field that `expire_at_field` names.
     InvalidDeadline(DeadlineMistake),
 }
@@ -80,7 +84,7 @@ impl QuorumName {
 
 const SHORTFALL: [&str; 2] = [" is not met, replicas: ", " of "];
 const LONG_NAMES: [&str; 2] = [
-    "nothing was written, because keys, members and index terms of more than ",
+    "nothing was written, because keys, field names, members and index terms of more than ",
     " bytes have used up their memory: delete some, or raise store_memory_bytes_max",
 ];
 const NO_MEMORY: &str =
@@ -103,6 +107,10 @@ const INVALID_DEADLINE: [&str; 2] = [
     "nothing was written, because the deadline in the bucket's expire_at_field ",
     ": send Unix seconds, or an RFC 3339 time with an offset, such as 2030-01-31T12:00:00Z",
 ];
+const INCOMPLETE_CONTEXT: &str = "nothing was written, because the context is from a datacenter that had not caught up \
+    with this object, and does not identify all the data to remove: read again later, or send no context";
+const CHANGE_IN_DOUBT: &str = "the change may or may not have been applied, because the database did not respond in \
+    time: check the current settings before you repeat it";
 
 impl Cause {
     pub(super) fn decode(reason: &str) -> Option<Self> {
@@ -116,6 +124,8 @@ impl Cause {
             DATACENTER_UNREACHABLE => return Some(Self::DatacenterUnreachable),
             NOT_CLAIMED => return Some(Self::NotClaimed),
             MAP_TOO_LARGE => return Some(Self::MapTooLarge),
+            INCOMPLETE_CONTEXT => return Some(Self::IncompleteContext),
+            CHANGE_IN_DOUBT => return Some(Self::ChangeInDoubt),
             _ => {}
         }
         if let Some(rest) = reason.strip_prefix(LONG_NAMES[0]) {
@@ -147,12 +157,14 @@ impl Cause {
             Self::NotClaimed => NOT_CLAIMED.to_owned(),
             Self::MapTooLarge => MAP_TOO_LARGE.to_owned(),
             Self::InvalidDeadline(mistake) => INVALID_DEADLINE.join(mistake.text()),
+            Self::IncompleteContext => INCOMPLETE_CONTEXT.to_owned(),
+            Self::ChangeInDoubt => CHANGE_IN_DOUBT.to_owned(),
         }
     }
 
     /// Whether it is certain that nothing was written because of it.
     pub(super) fn is_certain(self) -> bool {
-        !matches!(self, Self::Shortfall { quorum: QuorumName::W | QuorumName::Dw, .. })
+        !matches!(self, Self::Shortfall { quorum: QuorumName::W | QuorumName::Dw, .. } | Self::ChangeInDoubt)
     }
 
     pub(super) fn severity(self) -> Severity {
@@ -161,6 +173,8 @@ impl Cause {
             | Self::Standby
             | Self::Replaced
             | Self::DatacenterUnreachable
+            | Self::IncompleteContext
+            | Self::ChangeInDoubt
             | Self::NotClaimed => Severity::Known,
             Self::LongNames { .. } | Self::NoMemory | Self::TooManyKeys | Self::MapTooLarge => Severity::Limit,
             Self::KeyReused | Self::KeyInDoubt | Self::InvalidDeadline(_) => Severity::None,

@@ -45,16 +45,22 @@ impl Doubts {
         self.objects().retain(|_, written| *written >= time);
     }
 
-    /// Ends the doubt about an object, if there is one. The caller has its turn.
+    pub(in crate::store::cassandra) fn contains(&self, name: &ObjectName) -> bool {
+        self.objects().contains_key(name)
+    }
+
+    /// Ends the doubt about an object, unless another write raises a new one meanwhile.
     pub(in crate::store::cassandra) async fn settle(
         &self,
         name: &ObjectName,
         reader: &Reader,
         effort: Effort,
     ) -> Result<(), StoreError> {
-        if self.objects().contains_key(name) {
-            Box::pin(repair(rows::partition(name), reader, effort)).await?;
-            self.objects().remove(name);
+        let Some(written) = self.objects().get(name).copied() else { return Ok(()) };
+        Box::pin(repair(rows::partition(name), reader, effort)).await?;
+        let mut objects = self.objects();
+        if objects.get(name) == Some(&written) {
+            objects.remove(name);
         }
         Ok(())
     }
@@ -66,14 +72,7 @@ pub(in crate::store::cassandra) async fn repair(
     reader: &Reader,
     effort: Effort,
 ) -> Result<(), StoreError> {
-    let object = &object;
-    let read = |effort| async move {
-        let mut stream = Stream::new(object.clone(), rows::sections_to(CONTENT), PAGE_ROWS);
-        while !stream.is_ended {
-            stream.go_on(&reader.requests, effort).await?;
-            stream.rows.clear();
-        }
-        Ok(())
-    };
+    let read =
+        |effort| reader.requests.repair(Stream::new(object.clone(), rows::sections_to(CONTENT), PAGE_ROWS), effort);
     reader.with_all_replicas(effort, read).await
 }

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::try_join;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
@@ -16,8 +17,9 @@ use super::doubts;
 use super::key_rows::{self, KeyRow, Proof, SHARDS, STATES, State, hour_of};
 use crate::domain::dot::Time;
 use crate::domain::idempotency::{KeyId, UsedKey};
-use crate::store::cassandra::clock::later;
-use crate::store::cassandra::database::{Change, Mutation, Part, RowKey, Slice};
+use crate::store::cassandra::clock::{later, until};
+use crate::store::cassandra::database::{Change, Consistency, Mutation, Part, RowKey, Slice};
+use crate::store::cassandra::datacenters::{Datacenters, REQUIRED_READ_TIME, unreachable};
 use crate::store::cassandra::reads::Reader;
 use crate::store::cassandra::requests::{Effort, READ_TIME, Requests, Stream, in_doubt};
 use crate::store::cassandra::rows;
@@ -39,6 +41,17 @@ pub(in crate::store::cassandra) struct KeyTable {
     /// A number that identifies this process.
     holder: u128,
     own: Mutex<Own>,
+}
+
+/// When a reservation reads from other datacenters.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::store::cassandra) enum RemoteReads {
+    /// For a caller that holds an object's lock. The reservation fails if it needs such a read.
+    Never,
+    /// To learn the outcome of an earlier attempt.
+    IfInDoubt,
+    /// Also to exclude attempts that have not arrived.
+    Always,
 }
 
 /// What this server knows of its own attempts.
@@ -87,11 +100,23 @@ impl KeyTable {
         self: &Arc<Self>,
         write: KeyedWrite<'_>,
         limits: KeyLimits,
+        remote_reads: RemoteReads,
         effort: Effort,
     ) -> Result<Result<Reservation, u64>, StoreError> {
         let [mut pause, longest] = PAUSES;
         loop {
-            let found = self.attempts(&write.id, limits.retention, effort).await?;
+            let mut found = self.attempts(&write.id, limits.retention, effort).await?;
+            if found.iter().any(|row| self.is_pending_elsewhere(row))
+                && found.iter().all(|row| row.state != State::Used)
+            {
+                if remote_reads == RemoteReads::Never {
+                    return Err(TIMED_OUT);
+                }
+                found = self
+                    .all_attempts(&write.id, limits.retention, effort)
+                    .await
+                    .map_err(|error| in_doubt(error, true))?;
+            }
             if let Some(used) = found.iter().find(|row| row.state == State::Used) {
                 return Ok(Err(used.key.fingerprint));
             }
@@ -100,12 +125,19 @@ impl KeyTable {
                     return Err(Cause::TooManyKeys.error());
                 }
                 let reservation = self.begin(write);
-                self.add(std::slice::from_ref(&reservation.row), effort).await?;
-                if self.attempts(&write.id, limits.retention, effort).await?.iter().eq([&reservation.row]) {
+                let row = &reservation.row;
+                try_join(self.add(std::slice::from_ref(row), effort), self.journal(row, row.begun)).await?;
+                let rivals = match remote_reads == RemoteReads::Always {
+                    true => self.all_attempts(&write.id, limits.retention, effort).await?,
+                    false => self.attempts(&write.id, limits.retention, effort).await?,
+                };
+                if rivals.iter().eq([&reservation.row]) {
                     return Ok(Ok(reservation));
                 }
             }
-            for row in found.into_iter().filter(|row| later(row.begun, self.attempt_time()) < self.now()) {
+            found
+                .retain(|row| remote_reads != RemoteReads::Never && later(row.begun, self.attempt_time()) < self.now());
+            for row in found {
                 self.settle(row, effort).await.map_err(|error| in_doubt(error, true))?;
             }
             if later(self.now(), pause) > effort.deadline {
@@ -133,6 +165,29 @@ impl KeyTable {
         Ok(rows)
     }
 
+    /// The same from every datacenter. Read repair copies the rows to this one.
+    async fn all_attempts(&self, id: &KeyId, retention: Duration, effort: Effort) -> Result<Vec<KeyRow>, StoreError> {
+        let Some(datacenters) = &self.reader.datacenters else { return self.attempts(id, retention, effort).await };
+        self.attempts(id, retention, datacenters.everywhere(effort, REQUIRED_READ_TIME)?).await.map_err(unreachable)
+    }
+
+    fn datacenter(&self) -> Option<u64> {
+        self.reader.datacenters.as_ref().map(Datacenters::id)
+    }
+
+    /// Whether only another datacenter can know the outcome of an attempt.
+    fn is_pending_elsewhere(&self, row: &KeyRow) -> bool {
+        matches!(&row.state, State::Begun(proof) if proof.datacenter.is_some() && proof.datacenter != self.datacenter())
+    }
+
+    /// Asks the other datacenters to copy the key. This precedes the write, whose server may crash.
+    async fn journal(&self, row: &KeyRow, time: Time) -> Result<(), StoreError> {
+        let Some(datacenters) = &self.reader.datacenters else { return Ok(()) };
+        let deadline = later(time, self.reader.bounds.write_deadline);
+        let effort = Effort { deadline, ..self.requests().quorum_within(Duration::ZERO) };
+        Box::pin(datacenters.journal.append_key(&row.key.id, hour_of(row.begun), time, effort)).await
+    }
+
     fn begin(self: &Arc<Self>, KeyedWrite { name, id, fingerprint }: KeyedWrite<'_>) -> Reservation {
         let mut own = self.own();
         own.last_begun = self.now().max(Time(own.last_begun.0 + STATES));
@@ -140,7 +195,8 @@ impl KeyTable {
             own.slots += 1;
             own.slots
         });
-        let (begun, proof) = (own.last_begun, Proof { object: rows::partition(name), slot });
+        let (begun, proof) =
+            (own.last_begun, Proof { object: rows::partition(name), slot, datacenter: self.datacenter() });
         let key = UsedKey { id, fingerprint, time: begun };
         let row = KeyRow { key, holder: self.holder, begun, state: State::Begun(proof.clone()) };
         Reservation { table: self.clone(), row, proof, may_have_written: false }
@@ -167,7 +223,15 @@ impl KeyTable {
     /// Finds out what an attempt has left unknown. If its server has noted the key as used meanwhile, that wins.
     async fn settle(&self, row: KeyRow, effort: Effort) -> Result<(), StoreError> {
         let State::Begun(proof) = &row.state else { return Ok(()) };
-        if !self.reader.with_all_replicas(effort, |effort| self.is_proven(&row, proof, effort)).await? {
+        let is_proven = if self.is_pending_elsewhere(&row) {
+            let is_proven = self.is_proven(&row, proof, Effort { consistency: Consistency::All, ..effort }).await?;
+            // The other datacenter may just have noted the key as used, and deleted the proof.
+            self.all_attempts(&row.key.id, until(row.begun, self.now()), effort).await?;
+            is_proven
+        } else {
+            self.reader.with_all_replicas(effort, |effort| self.is_proven(&row, proof, effort)).await?
+        };
+        if !is_proven {
             return self.requests().write(&KeyRow { state: State::Withdrawn, ..row }.mutation(), effort).await;
         }
         doubts::repair(proof.object.clone(), &self.reader, effort).await?;
@@ -201,7 +265,9 @@ impl KeyTable {
     pub(in crate::store::cassandra) async fn load(&self, keys: &[UsedKey]) -> Result<(), StoreError> {
         let row = |&key: &UsedKey| KeyRow { key, holder: 0, begun: key.time, state: State::Used };
         for keys in keys.chunks(LOADED_TOGETHER) {
-            self.add(&keys.iter().map(row).collect::<Vec<_>>(), self.requests().quorum_within(READ_TIME)).await?;
+            let rows: Vec<_> = keys.iter().map(row).collect();
+            self.add(&rows, self.requests().quorum_within(READ_TIME)).await?;
+            try_join_all(rows.iter().map(|row| self.journal(row, self.now()))).await?;
         }
         Ok(())
     }

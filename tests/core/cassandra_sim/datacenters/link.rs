@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ombak::store::cassandra::database::{
-    Answer, Bookmark, ClockReading, Consistency, Database, Mutation, Page, Partition, Query, Replicas, Slot, Table,
-    Topology,
+    Answer, Bookmark, ClockReading, Consistency, Database, DatabaseError, Mutation, Page, Partition, Query, Replicas,
+    Slot, Table, Topology,
 };
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -36,6 +36,20 @@ pub struct Controls {
     pub writes_until_crash: Option<usize>,
     /// The numbers of reads and of writes, including those of internal rows.
     pub statements: (usize, usize),
+    /// The number of lease slots that were read without a transaction.
+    pub slots_read: usize,
+    /// The number of reads of objects from both datacenters.
+    pub objects_copied: usize,
+    /// Whether the response to the next successful change of a record is lost.
+    pub loses_record_response: bool,
+    /// Whether reads of the records are refused.
+    pub refuses_record_reads: bool,
+    /// Whether a partition begins at the next write to a client's object.
+    pub partitions_at_write: bool,
+    /// Added to each local read of an object.
+    pub local_read_time: Duration,
+    /// The number of reads that failed because their bucket type or key was unavailable.
+    pub unavailable_reads: usize,
 }
 
 pub struct Link {
@@ -81,6 +95,21 @@ impl Link {
         })
     }
 
+    async fn read_everywhere(&self, query: Query, timeout: Duration) -> Result<Page, DatabaseError> {
+        if self.network.state().unavailable.as_ref().is_some_and(|name| query.partition.key.contains(name)) {
+            self.controls().unavailable_reads += 1;
+            return Err(DatabaseError::Unavailable { wanted: 1, had: 0 });
+        }
+        let is_object = !is_progress(&query.partition);
+        self.controls().objects_copied += usize::from(is_object);
+        let _in_flight = is_object.then(|| self.network.state().begin_remote_read());
+        let delay = self.network.state().remote_read_time;
+        if is_object && !delay.is_zero() {
+            sleep(delay).await;
+        }
+        self.everywhere(timeout, move |state, sides| state.read(sides, &query)).await
+    }
+
     fn scan(&self, state: &State, table: Table) -> Vec<Partition> {
         state.replicas[self.side].partitions.keys().filter(|partition| partition.table == table).cloned().collect()
     }
@@ -89,6 +118,9 @@ impl Link {
     fn begin_write(&self, partition: &Partition) -> bool {
         let mut controls = self.controls();
         controls.statements.1 += 1;
+        if !is_progress(partition) && std::mem::take(&mut controls.partitions_at_write) {
+            self.network.partition();
+        }
         match &mut controls.writes_until_crash {
             Some(0) => self.ended.cancel(),
             Some(left) => *left -= usize::from(!is_progress(partition)),
@@ -188,6 +220,9 @@ impl Database for Link {
     }
 
     fn records(&self) -> Answer<'_, (u64, Vec<(Bytes, Bytes)>)> {
+        if self.controls().refuses_record_reads {
+            return Box::pin(async { Err(DatabaseError::Refused { reason: "refused".into() }) });
+        }
         self.everywhere(TRANSACTION_TIMEOUT, |state, _| state.records.read())
     }
 
@@ -198,7 +233,16 @@ impl Database for Link {
         name: &'a Bytes,
         value: Option<&'a Bytes>,
     ) -> Answer<'a, bool> {
-        self.everywhere(TRANSACTION_TIMEOUT, move |state, _| state.records.put(since, version, name, value))
+        Box::pin(async move {
+            let is_applied = self
+                .everywhere(TRANSACTION_TIMEOUT, move |state, _| state.records.put(since, version, name, value))
+                .await?;
+            if is_applied && std::mem::take(&mut self.controls().loses_record_response) {
+                sleep(TRANSACTION_TIMEOUT).await;
+                return Err(TIMED_OUT);
+            }
+            Ok(is_applied)
+        })
     }
 }
 
@@ -214,13 +258,21 @@ impl Topology for Link {
     fn read_from(&self, query: Query, replicas: Replicas, timeout: Duration) -> Answer<'_, Page> {
         self.controls().statements.0 += 1;
         match replicas {
-            Replicas::EachQuorum => self.everywhere(timeout, move |state, sides| state.read(sides, &query)),
-            Replicas::AllLocal => self.locally(move |state| state.read(&[self.side], &query)),
+            Replicas::EachQuorum => Box::pin(self.read_everywhere(query, timeout)),
+            Replicas::AllLocal => Box::pin(async move {
+                let delay = self.controls().local_read_time;
+                if !delay.is_zero() && !is_progress(&query.partition) {
+                    sleep(delay).await;
+                }
+                self.locally(move |state| state.read(&[self.side], &query)).await
+            }),
         }
     }
 
     fn slots<'a>(&'a self, datacenter: &'a str, replicas: Option<Replicas>) -> Answer<'a, Vec<Slot>> {
         let owner = NAMES.iter().position(|name| *name == datacenter).unwrap();
+        let count = self.network.state().replicas[owner].slots[owner].len();
+        self.controls().slots_read += count;
         let read = move |state: &mut State| state.replicas[self.side].slots[owner].values().cloned().collect();
         if replicas != Some(Replicas::EachQuorum) {
             return self.locally(read);
