@@ -406,7 +406,6 @@ impl Reader {
             siblings => Some(siblings),
         };
         let mut cells: Vec<Cell> = siblings.iter().flatten().map(StoredSibling::cell).collect();
-
         for row in rows.iter().filter(|row| row.section == HEADS || (is_whole && content.may_have(row))) {
             cells.push(rows::cell(row)?);
         }

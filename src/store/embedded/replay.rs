@@ -60,7 +60,6 @@ pub(super) fn replay(
     backlog: Option<&Backlog>,
 ) -> Result<Replayed, LogError> {
     let mut replayed = Replayed { last: held, left_out: 0, disk_full: None, unflushed: None, last_time: Time(0) };
-
     let (mut active, mut chunks) = (tree.active(), OpenChunks::default());
     let is_any_made = retry_deferred(tree, held, limits, &mut replayed.left_out)?;
     while let Some((position, entry)) = recovered.next()? {

@@ -253,7 +253,6 @@ fn reconnect_moved_cells(tree: &Tree, is_certain: &dyn Fn(&Bytes) -> bool) -> Re
             && let Some(moved) = find_moved(&view, old)?
         {
             header.data_type = Some(moved);
-
             headers.insert(row.clone(), header.encode(&row_value::key_of(row, &value)?));
         }
     }
