@@ -12,7 +12,7 @@ use super::cell::FieldName;
 use super::content::Content;
 use super::datatype::condition::{Conditions, Predicate};
 use super::datatype::{FieldOperation, MapOperation, Operation, SetOperation};
-use super::dot::Time;
+use super::dot::{Dot, Time};
 use super::key::ObjectName;
 use super::precondition::{Preconditions, Tags};
 
@@ -83,6 +83,18 @@ pub(crate) struct UsedKey {
 impl UsedKey {
     /// The fingerprint of a key that was used while a dump was made. The dump may have its write or not.
     pub(crate) const IN_DOUBT: u64 = 0;
+    /// The fingerprint of a key that no client has sent.
+    const OF_DOT: u64 = u64::MAX;
+
+    /// The key by which a merge recognizes a write that had no idempotency key.
+    pub(crate) fn of_dot(dot: Dot) -> Self {
+        let id = (u128::from(dot.actor.0) << 64 | u128::from(dot.time.0)).to_be_bytes();
+        Self { id, fingerprint: Self::OF_DOT, time: dot.time }
+    }
+
+    pub(crate) fn is_from_client(&self) -> bool {
+        self.fingerprint != Self::OF_DOT
+    }
 
     pub(crate) fn is_kept(&self, retention: Duration, now: Time) -> bool {
         Duration::from_micros(now.0.saturating_sub(self.time.0)) <= retention

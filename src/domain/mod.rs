@@ -41,6 +41,7 @@ pub mod riak_object;
 pub mod ring;
 pub(crate) mod search;
 pub mod selection;
+pub(crate) mod stranded;
 
 #[doc(hidden)]
 pub use self::old_names::root::*;

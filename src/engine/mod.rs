@@ -42,6 +42,7 @@ mod requests;
 mod scan;
 mod search_feed;
 mod start;
+mod stranded;
 mod trimmer;
 mod update;
 mod watch;
@@ -75,7 +76,7 @@ use crate::support::telemetry::task::AbortOnDropHandle;
 
 pub use self::buckets::{BucketType, Buckets, CreateError, TypeError};
 pub(crate) use self::buckets::{CatalogChange, DeclaredType, SearchSettings};
-pub(crate) use self::buckets::{decode_bucket_record, is_initial_record};
+pub(crate) use self::buckets::{decode_bucket_record, is_initial_record, record_text};
 pub(crate) use self::changes::{ChangeFeed, FeedError, Page, Since};
 pub use self::datatypes::{DataTypeBucket, Fetched};
 pub use self::error::EngineError;

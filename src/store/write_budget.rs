@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 use tokio::time::error::Elapsed;
 use tokio::time::{self, Duration, Instant};
 
+use crate::support::telemetry::health::RESUMES_BY_ITSELF;
 use crate::support::telemetry::tally;
 
 /// Writes are stalled if a writer had to wait, and for this long nobody has got a permit and nothing has come free.
@@ -184,8 +185,8 @@ impl WriteBudget {
         let since_us = self.0.stuck_since_us.load(Ordering::Relaxed);
         let stuck = Duration::from_micros(self.now_us().saturating_sub(since_us));
         (since_us != 0 && stuck >= STALLED_AFTER && self.is_half_used()).then(|| {
-            "writes are stalled because the write buffer is full; after the next flush, the server resumes by itself"
-                .to_owned()
+            let cause = "writes are stalled because the write buffer is full";
+            format!("{cause}; after the next flush, the server {RESUMES_BY_ITSELF}")
         })
     }
 

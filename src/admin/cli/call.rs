@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::CliError;
 use crate::admin::control::{self, CallReply, Request};
 
-pub(super) async fn call<T: DeserializeOwned>(data_dir: &Path, request: &Request) -> Result<T, CliError> {
+pub(crate) async fn call<T: DeserializeOwned>(data_dir: &Path, request: &Request) -> Result<T, CliError> {
     result(control::ask(data_dir, request).await?)
 }
 

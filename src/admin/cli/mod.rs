@@ -45,6 +45,7 @@ mod target;
 pub(crate) mod update;
 pub(crate) mod watch;
 
+pub(crate) use self::call::call;
 pub use self::cassandra::{CassandraCommand, DatabaseArg, SchemaArgs, SlotLine, print_check, print_slots};
 pub use self::config_show::ConfigCommand;
 pub(crate) use self::connection::{SecurityArgs, parse_timeout};

@@ -9,11 +9,11 @@ use tokio::time::{sleep, timeout};
 
 use super::call::{call, result};
 use super::connection::{ServerArgs, parse_timeout};
-use super::outcome::FAILED;
+use super::outcome::{FAILED, PROBLEM};
 use super::output::warn;
 use super::{CliError, Outcome};
 use crate::admin::config::{Config, Effective};
-use crate::admin::control::{self, ControlError, NodeState, Request};
+use crate::admin::control::{self, ControlError, ControlReply, NodeState, Request};
 use crate::api::pbc::client::ClientError;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -129,6 +129,9 @@ pub(crate) async fn stop(config: &Config) -> Result<Outcome, CliError> {
     let mut replies = control::send(&config.data_dir, &Request::Stop).await?;
     result::<()>(replies.next_of_kind().await?)?;
     // The connection ends with the server's process.
-    let _ = replies.next().await;
-    Ok(Outcome::done("ok\n"))
+    let mut outcome = Outcome::done("ok\n");
+    while let Ok(ControlReply::Failed { reason }) = replies.next().await {
+        outcome = Outcome { exit_code: PROBLEM, warning: Some(reason), ..Outcome::default() };
+    }
+    Ok(outcome)
 }

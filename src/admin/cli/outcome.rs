@@ -2,8 +2,8 @@
 
 /// The exit code of a command that was refused.
 pub(super) const FAILED: u8 = 1;
-/// The exit code of `ombak status` when the server runs but its store has failed.
-pub(super) const STORE_FAILED: u8 = 3;
+/// The exit code of a command that has reached the server, and reports a problem with it.
+pub(super) const PROBLEM: u8 = 3;
 
 /// The result of a command.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

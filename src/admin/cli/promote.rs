@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use clap::Args;
+use tokio::signal::unix::{SignalKind, signal};
 
 use super::call::call;
 use super::{CliError, Outcome};
@@ -20,7 +21,15 @@ pub(crate) struct PromoteArgs {
 
 pub(crate) async fn run(args: &PromoteArgs, data_dir: &Path) -> Result<Outcome, CliError> {
     let request = if args.lossless { Request::PromoteLossless } else { Request::Promote { is_forced: args.force } };
-    let Promoted { text, warning } = match call(data_dir, &request).await {
+    let promoted = tokio::select! {
+        biased;
+        Ok(()) = interrupted() => {
+            let reason = "interrupted, but a promotion that has begun continues in the server: see `ombak status`";
+            return Err(CliError::failed(reason.to_owned()));
+        }
+        promoted = call(data_dir, &request) => promoted,
+    };
+    let Promoted { text, warning, .. } = match promoted {
         Err(CliError::Control(error)) if error.is_cut_off() => {
             return Err(CliError::failed("the server has stopped: start it, and run `ombak promote` again".to_owned()));
         }
@@ -30,4 +39,12 @@ pub(crate) async fn run(args: &PromoteArgs, data_dir: &Path) -> Result<Outcome, 
         promoted => promoted?,
     };
     Ok(Outcome { warning, ..Outcome::done(text + "\n") })
+}
+
+async fn interrupted() -> std::io::Result<()> {
+    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    tokio::select! {
+        _ = interrupt.recv() => Ok(()),
+        _ = terminate.recv() => Ok(()),
+    }
 }

@@ -7,10 +7,11 @@ use clap::Args;
 use serde_json::json;
 
 use super::call::call;
-use super::outcome::STORE_FAILED;
+use super::outcome::PROBLEM;
 use super::status_summary::summary;
 use super::{CliError, Outcome};
 use crate::admin::control::{self, ControlReply, Notice, Request};
+use crate::support::telemetry::health::RESUMES_BY_ITSELF;
 
 /// Arguments of `status`.
 #[derive(Debug, Args)]
@@ -30,8 +31,11 @@ pub(crate) async fn run(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, C
     {
         reply = status;
     }
-    // Earlier releases refuse this request.
-    let notices: Vec<Notice> = call(data_dir, &Request::Notices).await.unwrap_or_default();
+    let notices: Vec<Notice> = match call(data_dir, &Request::Notices).await {
+        // Earlier releases refuse this request.
+        Err(CliError::Failed { .. }) => Vec::new(),
+        notices => notices?,
+    };
     let data_dir = data_dir.display();
     let ControlReply::Status { version, process_id, uptime_ms, doors, writes, syncs, measures, metrics, failure } =
         reply
@@ -39,17 +43,10 @@ pub(crate) async fn run(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, C
         return Err(CliError::of_reply(reply));
     };
     let uptime_s = uptime_ms / 1000;
-    let is_replaced = metrics["ombak_archive_replaced"] == 1;
-    let is_stale = metrics["ombak_archive_stale"] == 1;
-    let has_conflict = metrics["ombak_archive_conflict"] == 1;
-    let has_datacenter_problem = notices.iter().any(|it| it.name.starts_with("datacenter ") && it.problem.is_some());
-    let exit_code = if failure.is_some() || is_replaced || is_stale || has_conflict || has_datacenter_problem {
-        STORE_FAILED
-    } else {
-        0
-    };
     let damaged = metrics["ombak_store_damaged"].as_array().into_iter().flatten();
     let damaged: Vec<&str> = damaged.filter_map(|measure| measure["file"].as_str()).collect();
+    let has_problem = failure.is_some() || !damaged.is_empty() || notices.iter().any(|it| it.problem.is_some());
+    let exit_code = if has_problem { PROBLEM } else { 0 };
     if args.json {
         let status = json!({
             "version": version,
@@ -83,7 +80,7 @@ pub(crate) async fn run(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, C
         counts.push_str(&format!("{file} is damaged, and some requests fail: see `ombak repair --help`\n"));
     }
     let until = match &failure {
-        Some(failure) if failure.ends_with("resumes by itself") => "until then",
+        Some(failure) if failure.ends_with(RESUMES_BY_ITSELF) => "until then",
         _ => "until it is restarted",
     };
     let text = match failure {

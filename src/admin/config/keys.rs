@@ -425,10 +425,12 @@ config_keys! {
          archived log grows larger than the last base backup. The minimum is 1000.";
     archive_backlog_bytes_max: u64 = 1024 * 1024 * 1024,
         "Maximum disk space in data_dir for writes waiting to be archived. If it is exceeded, the server discards the backlog and uploads a new base backup, leaving a gap in the archive. The minimum is 1 MiB.";
+    archive_server_name: String = String::new(),
+        "Name that identifies this server in the archive, together with data_dir. Empty means the host name.";
     archive_restore_if_empty: bool = false,
-        "Whether an empty store is restored from archive_url at startup. If the store is empty and the archive is unreachable, the server does not start.";
+        "Whether an empty store is restored from archive_url at startup.";
     archive_allow_empty_start: bool = false,
-        "Whether the server may start with an empty store although the archive has data from the same host and path. Set it for one start only. archive_restore_if_empty takes precedence.";
+        "Whether the server may start with an empty store although the archive is unreachable or has this server's data. Set it for one start only. archive_restore_if_empty takes precedence.";
     archive_s3_endpoint: String = String::new(),
         "URL of the S3 server, such as `http://127.0.0.1:3900`. For virtual-hosted addressing, put `{bucket}` in the host name. Defaults to AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL if set, otherwise to Amazon S3.";
     archive_s3_region: String = String::new(),

@@ -18,7 +18,7 @@ use super::connection::{Connection, Served};
 use super::message::{ControlReply, MapKeyPage, NodeState};
 use super::request::Request;
 use super::security::{administer, refusal_without_search};
-use super::{bucket_types, checkpoint, compact, dump_stream, jsonl, monitor, props_warnings, riak, standby};
+use super::{bucket_types, checkpoint, compact, dump_stream, jsonl, merge, monitor, props_warnings, riak, standby};
 use crate::api::riak::{property_json, props_reasons, stats};
 use crate::backup::archive::PromotionMode;
 use crate::backup::transfer::jsonl::ImportOptions;
@@ -224,6 +224,10 @@ async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Re
             Answer::done(served.archive.staleness().or_else(|| admin.engine.datacenters()?.status().staleness()))
         }
 
+        Request::LeaveArchive => served.archive.confirm_departures().map_or_else(Answer::failed, Answer::done),
+        Request::Merge { history, is_dry_run } => {
+            Answer::Stream(Box::new(move |on, to| Box::pin(merge::serve(history, is_dry_run, on, to))))
+        }
         Request::MapBackup { standby } => Answer::Progress(Box::new(|on, to| Box::pin(standby::feed(standby, on, to)))),
         Request::Compact => Answer::Progress(Box::new(|on, to| Box::pin(compact::serve(on, to)))),
         Request::Backup { format, without_security } => {

@@ -55,6 +55,7 @@ requests! {
     "node": Node,
     /// Writes, reads and deletes an object. Returns the `NodeState`.
     "test": Test,
+    /// A `ControlReply::Failed` follows the result if the server stops with unarchived writes.
     "stop": Stop,
     /// Returns the state and the properties of a type, as JSON for users.
     "type_props": TypeProps { name: String },
@@ -82,10 +83,13 @@ requests! {
     "promote_lossless": PromoteLossless,
     /// Returns why a standby or former primary is out of date, or null.
     "staleness": Staleness,
+    /// Returns the URLs of the archives that the server has left.
+    "leave_archive": LeaveArchive,
 
     // These take long, and have the rest of the connection to themselves.
     "map_backup": MapBackup { standby: StandbyRequest },
     "compact": Compact,
+    "merge": Merge { history: u64, is_dry_run: bool },
     "backup": Backup { format: u32, without_security: bool },
     "pin_tables": PinTables,
     "export": Export { bucket: Option<(Bytes, Bytes)> },

@@ -1,6 +1,7 @@
 //! Serves the control socket: reads requests line by line, and writes the replies.
 
 use std::io;
+use std::mem::ManuallyDrop;
 use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use super::admin::Admin;
 use super::answer::{Answer, answer};
 use super::connection::{Connection, Served, while_there};
 use super::error::ControlError;
-use super::message::{CallReply, ControlReply, decode};
+use super::message::{CallReply, ControlReply, decode, encode};
 use super::socket::{IDLE_TIMEOUT, Line, SOCKET_NAME, bind, connect, exists, read_request, write_reply};
 use crate::api::riak::stats::Node;
 use crate::backup::archive::Roles;
@@ -149,7 +150,12 @@ async fn converse(stream: UnixStream, served: &Served, shutdown: &CancellationTo
             Some(Answer::Stopping) => {
                 write_reply(&mut connection.writer, &CallReply::Done { result: () }).await?;
                 // The connection closes with the process. So the command knows when the directory is free.
-                std::mem::forget(connection.writer);
+                let writer = ManuallyDrop::new(connection.writer);
+                served.archive.on_unarchived_writes(Box::new(move |reason| {
+                    if let Ok(line) = encode(&ControlReply::failed(reason)) {
+                        drop(writer.try_write(&[&line[..], b"\n"].concat()));
+                    }
+                }));
                 return Ok(());
             }
             Some(Answer::Progress(job)) => match shutdown.run_until_cancelled(job(served, &mut connection)).await {

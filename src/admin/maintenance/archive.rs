@@ -1,17 +1,18 @@
-//! `ombak archive`: inspects an archive. These commands need no server.
+//! `ombak archive`: inspects and manages an archive. Only `merge` and `leave` need a running server.
 
 use std::fmt::Write as _;
-use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value as Json, json};
 
 use super::archive_log::ArchiveLogArgs;
+use super::archive_merge::MergeArgs;
 use super::archive_url::open;
 use super::directory::failed;
 use super::{DAMAGED, terminal};
-use crate::admin::cli::{CliError, Outcome};
+use crate::admin::cli::{CliError, Outcome, call};
 use crate::admin::config::{Settings, parse_history};
+use crate::admin::control::Request;
 use crate::admin::server::restore::block_bytes_max;
 use crate::backup::archive::{ArchiveError, Survey, dismiss, verify};
 
@@ -23,8 +24,12 @@ pub(crate) enum ArchiveCommand {
     Verify(ArchiveArgs),
     /// List the archived writes to a bucket, with their times
     Log(ArchiveLogArgs),
-    /// Stop reporting a history's stranded writes, or that it is a side branch. Deletes nothing
+    /// Merge a history's stranded writes into the running primary
+    Merge(MergeArgs),
+    /// Stop reporting a side branch or stranded writes. Retention then applies to those writes
     Dismiss(DismissArgs),
+    /// Confirm that the running server's archive_url was changed or removed on purpose
+    Leave,
 }
 
 #[derive(Debug, Args)]
@@ -55,6 +60,14 @@ impl ArchiveCommand {
         let args = match self {
             Self::Status(args) | Self::Verify(args) => args,
             Self::Log(args) => return args.run(settings).await,
+            Self::Merge(args) => return args.run(&settings.config.data_dir).await,
+            Self::Leave => {
+                let urls: Vec<String> = call(&settings.config.data_dir, &Request::LeaveArchive).await?;
+                return Ok(Outcome::done(format!(
+                    "This server no longer reports that it has left {}\n",
+                    urls.join(" and ")
+                )));
+            }
             Self::Dismiss(DismissArgs { url, history }) => {
                 let is_separate = dismiss(&open(settings, url.as_ref())?, *history).await.map_err(failed)?;
                 let note = if is_separate { ". It now counts as a separate database" } else { "" };
@@ -72,9 +85,6 @@ impl ArchiveCommand {
             for survey in &mut surveys {
                 verify(survey, block_bytes_max(&settings.config), || bar.inc(1)).await.map_err(failed)?;
             }
-        }
-        if args.history.is_none() {
-            Survey::check_deletion(&mut surveys, Duration::from_millis(settings.extra.archive_retention_ms));
         }
         let is_sound = surveys.iter().all(|survey| survey.faults.is_empty());
         let mut text = surveys.iter().fold(String::new(), |mut text, survey| {

@@ -55,9 +55,13 @@ impl ArchiveLogArgs {
                 ended => ControlFlow::Break(ended),
             }
         });
-        let LogCoverage { from, to, gaps } = match listing.await.map_err(failed)? {
-            ControlFlow::Continue(coverage) => coverage,
-            ControlFlow::Break(ended) => return ended.map(|_| Outcome::default()),
+        let LogCoverage { from, to, gaps } = match listing.await {
+            Ok(ControlFlow::Continue(coverage)) => coverage,
+            Ok(ControlFlow::Break(ended)) => return ended.map(|_| Outcome::default()),
+            Err(error) => {
+                list.finish_with(&[("error", json!(error.to_string()))])?;
+                return Err(failed(error));
+            }
         };
         list.finish_with(&[("from", json!(from.to_string())), ("to", json!(to.to_string())), ("gaps", json!(gaps))])?;
         if !self.json {

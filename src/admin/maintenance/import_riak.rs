@@ -62,6 +62,9 @@ pub struct RiakArgs {
     /// With --follow, exit after running the import this many times
     #[arg(long, value_name = "COUNT", requires = "follow", conflicts_with_all = ["dry_run", "verify", "overwrite"])]
     passes: Option<NonZeroU32>,
+    /// With --follow, also delete objects that were imported from another address
+    #[arg(long, requires = "follow", conflicts_with_all = ["dry_run", "verify", "overwrite"])]
+    same_source: bool,
     /// With --follow, wait this long before repeating the import
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_timeout, requires = "follow")]
     pause: Duration,
@@ -157,6 +160,7 @@ impl RiakArgs {
             readers,
             rate: self.rate,
             listings: Some(self.listings),
+            is_same_source: self.same_source,
         })
     }
 }

@@ -5,6 +5,7 @@
 
 mod archive;
 mod archive_log;
+mod archive_merge;
 mod archive_url;
 mod backup;
 pub(crate) mod cassandra;

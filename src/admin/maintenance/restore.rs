@@ -91,11 +91,14 @@ impl RestoreArgs {
         let restored = Restore { dump, plan: Some((&plan, &advance)), maps, purpose: Purpose::Command };
         let restored = restored.run(settings).await.map_err(failed)?;
         let (name, until) = (plan.history().name(), restored.until.unwrap_or_default().time);
-        let text = format!(
+        let mut text = format!(
             "The history {name} is restored, with its writes up to {until}\nbase: {}\nwrites after the base: {}\n",
             plan.base_time(),
             of_log.position()
         );
+        if self.at.is_none() && !plan.has_clean_end {
+            text += "The archive shows no clean stop, so the server may have accepted later writes\n";
+        }
         let warning = (!plan.warnings.is_empty()).then(|| plan.warnings.join("; "));
         Ok((restored, Outcome { warning, ..Outcome::done(text) }))
     }

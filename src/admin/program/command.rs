@@ -36,12 +36,12 @@ pub(super) struct Arguments {
 enum Command {
     /// Run the server in the foreground
     Serve(ServeCommand),
-    /// Shut down the server gracefully and wait for it to exit
+    /// Shut down the server gracefully and wait for it to exit. Exits with 3 if the archive lacks writes
     Stop,
     /// Show the status of the server
     ///
-    /// The exit code is 0 if a server is running on the data directory, 1 if none is running, and 3 if the server is
-    /// not accepting writes or reports a problem with another datacenter.
+    /// The exit code is 0 if a server is running on the data directory, 1 if none is running, and 3 if the server
+    /// reports any problem.
     Status(status::StatusArgs),
     /// Print `pong` if the server responds
     Ping(node::PingArgs),
@@ -119,7 +119,7 @@ enum Command {
     /// Any dump can be restored into either the embedded store or Cassandra. Stop all servers that use the store first.
     /// They cannot start until the restore is complete. If a restore is interrupted, run it again.
     Restore(RestoreArgs),
-    /// Inspect or verify a continuous backup archive
+    /// Inspect or manage a continuous backup archive
     #[command(subcommand)]
     Archive(maintenance::ArchiveCommand),
     /// Promote a running standby to primary

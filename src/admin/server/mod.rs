@@ -31,7 +31,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use self::archive::{Archives, Opening, Running};
+use self::archive::{Archives, Opening, Running, disconnect_when_replaced};
 use self::declared_types::DeclaredTypes;
 use self::front_ends::FrontEnds;
 use self::guard::Guard;
@@ -138,6 +138,7 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
     let logins = guard.logins.clone();
     archiving.attach(effective, &store, (&engine, maps.as_ref(), &guard.security)).await;
     let parts = (maps.clone(), group.clone(), archiving.roles.clone(), search.clone());
+    let clients = sockets.clients();
     let mut front_ends = FrontEnds::open(effective, sockets, limits, engine.clone(), parts, guard)?;
     let following = search.map(|search| search.follow());
     host.announce(&mut front_ends, group::announcement(effective));
@@ -179,6 +180,7 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
     };
     let ended = tokio::select! {
         ended = served => ended,
+        never = disconnect_when_replaced(&store.fence, &clients) => match never {},
         // A promotion waits for this, also one that ends during a stop.
         never = types.create_once_open(&store.fence, engine.buckets(), config, &archiving.roles.types_made), if is_fenced => match never {},
     };
@@ -189,10 +191,7 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
     if let Some(maps) = maps {
         maps.close().await;
     }
-    tokio::select! {
-        () = archiving.finish() => {}
-        () = host.stop() => {}
-    }
+    archiving.finish(host.stop()).await;
     store.close().await;
     ended
 }

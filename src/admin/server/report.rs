@@ -60,7 +60,7 @@ impl Parts {
         });
         let (group, archive) = (self.group.clone(), self.archive.clone());
         health.set_write_check(move || {
-            archive.write_refusal().is_none() && group.as_ref().is_none_or(|group| group.status().role == "primary")
+            archive.is_current_primary() && group.as_ref().is_none_or(|group| group.status().role == "primary")
         });
         let data_dir = config.data_dir.clone();
         let connections_max = [(Door::Pbc, limits.riak), (Door::Http, limits.riak), (Door::Grpc, limits.grpc)];

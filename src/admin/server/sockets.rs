@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::error::ServerError;
 use super::guard::proxy_protocol;
 use crate::admin::config::{OFF, Origin, Settings, StoreKind};
-use crate::support::door::{BoundSocket, Door};
+use crate::support::door::{BoundSocket, Clients, Door};
 use crate::support::sorting::DynSort;
 
 /// The sockets of all front ends. They do not listen yet. One that is off is `None`.
@@ -76,6 +76,12 @@ impl Sockets {
             }
         }
         Ok(())
+    }
+
+    /// The connections of all listeners except the one for metrics.
+    pub(super) fn clients(&self) -> Vec<Clients> {
+        let others = [&self.preview, &self.http, &self.https, &self.grpc].into_iter().flatten();
+        self.pbc.iter().chain(others).map(|socket| socket.clients.clone()).collect()
     }
 
     pub(super) fn count(&self) -> usize {

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc;
 use tokio_util::either::Either;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::transport::server::Connected;
 
 use super::login_timeout::{LoginState, LoginTimeout};
@@ -28,17 +28,20 @@ pub(super) fn connections(
     let (connections, accepted) = mpsc::channel(1);
     let until = stopping.clone();
     let proxy_protocol = listener.proxy_protocol.clone();
+    // tonic itself closes the connections when the server stops.
+    let (clients, never) = (listener.clients.clone(), CancellationToken::new());
     let hand_over = move |accepted: Accepted<_>| {
         let Accepted { mut stream, caller, permit } = accepted;
         let (connections, entrance, stopping) = (connections.clone(), entrance.clone(), stopping.clone());
         let (proxy_protocol, until) = (proxy_protocol.clone(), stopping.clone());
         let timeout = LoginTimeout::start(entrance.login_timeout, logins.as_ref().is_some_and(Logins::are_asked_for));
+        let closing = Box::pin(clients.add(&never).cancelled_owned());
         let hand_over = async move {
             let Some(caller) = proxy_protocol.caller(&mut stream, caller, &until).await else { return };
             match entrance.open(stream, Protocols::HTTP_2).await {
                 Ok(stream) => {
                     let peer = Peer::new(caller, &stream, timeout.state.clone());
-                    let _ = connections.send(Ok(Connection { stream, peer, timeout, _permit: permit })).await;
+                    let _ = connections.send(Ok(Connection { stream, peer, timeout, closing, _permit: permit })).await;
                 }
                 Err(error) => tls::log_failed_handshake(caller, &error),
             }
@@ -78,6 +81,7 @@ pub(super) struct Connection {
     stream: MaybeTls,
     peer: Peer,
     timeout: LoginTimeout,
+    closing: Pin<Box<WaitForCancellationFutureOwned>>,
     _permit: ConnectionPermit,
 }
 
@@ -101,6 +105,9 @@ impl AsyncRead for Connection {
     fn poll_read(mut self: Pin<&mut Self>, ctx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let read = self.stream(ctx)?.poll_read(ctx, buffer);
+        if read.is_pending() && self.closing.as_mut().poll(ctx).is_ready() {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
         let bytes = buffer.filled().len() - before;
         self.timeout.note_received(bytes);
         Door::Grpc.note_received(bytes);

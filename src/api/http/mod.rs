@@ -234,8 +234,9 @@ impl HttpServer {
     pub async fn serve(self, accepting: Accepting, stopping: CancellationToken) {
         let Self { listener, service, entrance } = self;
         let shared = Arc::new((service, entrance, listener.proxy_protocol.clone()));
+        let clients = listener.clients.clone();
         accept(listener, accepting, stopping.clone(), |accepted| {
-            let (shared, stopping) = (shared.clone(), stopping.clone());
+            let (shared, stopping) = (shared.clone(), clients.add(&stopping));
             async move {
                 let Accepted { mut stream, caller, permit: _permit } = accepted;
                 let (since, (service, entrance, proxy_protocol)) = (Instant::now(), &*shared);

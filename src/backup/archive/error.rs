@@ -1,6 +1,8 @@
 //! Why work on an archive fails.
 
+use super::problem::Obstacle;
 use crate::backup::dump::DumpError;
+use crate::engine::EngineError;
 use crate::support::receipt::StoreError;
 
 #[derive(Debug, thiserror::Error)]
@@ -22,6 +24,10 @@ pub(crate) enum ArchiveError {
     NoHistory { url: String, id: u64 },
     #[error("cannot use the backlog in the data directory: {0}")]
     Backlog(std::io::Error),
+    #[error(transparent)]
+    Obstacle(Obstacle),
+    #[error(transparent)]
+    Engine(#[from] EngineError),
     #[error(transparent)]
     Dump(#[from] DumpError),
     #[error(transparent)]

@@ -167,6 +167,10 @@ impl History {
         Ok(self.storage.get(&self.key(key)).await?.is_some())
     }
 
+    pub(super) async fn marks(&self) -> Result<Marks, ArchiveError> {
+        Ok(Marks::of(&self.list(MARKS, None, |key, _| Mark::parse(key)).await?))
+    }
+
     pub(super) async fn mark(&self, mark: Mark) -> Result<(), ArchiveError> {
         self.put(&mark.key(), Bytes::new()).await
     }

@@ -32,13 +32,43 @@ pub(super) struct Lineage {
     /// The latest archive URLs in order of use, each with the position after which the log was uploaded there.
     #[serde(default)]
     destinations: Vec<(String, u64)>,
+    /// The setting `archive_s3_endpoint` at the last start.
+    endpoint: Option<String>,
+    #[serde(default)]
+    pub(super) departures: Vec<Departure>,
+    /// Whether the archive has last shown that clients belong on another primary.
+    #[serde(default)]
+    pub(super) is_outranked: bool,
+}
+
+/// An archive that a primary has stopped writing to.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Departure {
+    pub(crate) url: String,
+    pub(crate) endpoint: Option<String>,
+    pub(super) history: u64,
+    pub(super) is_confirmed: bool,
 }
 
 impl Lineage {
     pub(super) fn new(actor: u64, history: u64, now: Moment, source: Source) -> Self {
         let (record, promotion, withdrawn, archive, last_base, destinations) = Default::default();
         let (runs, source) = (vec![(now.0, 0)], Some(source));
-        Self { actor, history, runs, source, record, promotion, withdrawn, archive, last_base, destinations }
+        Self {
+            actor,
+            history,
+            runs,
+            source,
+            record,
+            promotion,
+            withdrawn,
+            archive,
+            last_base,
+            destinations,
+            endpoint: None,
+            departures: Vec::new(),
+            is_outranked: false,
+        }
     }
 
     /// Begins the run of this process in a store with this actor. A copy gets `new_history`.
@@ -50,6 +80,7 @@ impl Lineage {
         self.runs.drain(..self.runs.len().saturating_sub(RUNS_MAX));
         if std::mem::replace(&mut self.actor, actor) != actor {
             self.branch(new_history, Reason::Copy);
+            self.departures.clear();
         }
     }
 
@@ -68,6 +99,23 @@ impl Lineage {
 
     pub(super) fn known_archive(&self) -> Option<&str> {
         self.archive.as_deref().or(self.last_base.as_ref().map(|(url, _)| url.as_str()))
+    }
+
+    /// Compares the configured archive with the one that has this directory's history.
+    pub(super) fn note_archive(&mut self, url: Option<&str>, endpoint: &str) {
+        let endpoint = self.endpoint.replace(endpoint.to_owned());
+        self.departures.retain(|departure| Some(departure.url.as_str()) != url);
+        let Some(known) = self.known_archive().filter(|known| Some(*known) != url).map(str::to_owned) else { return };
+        self.is_outranked = false;
+        // A copy or a restore is an independent database until its history is in the archive.
+        if self.source.is_none() && self.promotion.is_none() && self.departures.iter().all(|it| it.url != known) {
+            self.departures.push(Departure { url: known, endpoint, history: self.history, is_confirmed: false });
+            self.departures.drain(..self.departures.len().saturating_sub(DESTINATIONS_MAX));
+        }
+    }
+
+    pub(super) fn unconfirmed_departures(self) -> Vec<Departure> {
+        self.departures.into_iter().filter(|departure| !departure.is_confirmed).collect()
     }
 
     /// Records that the log after `position` goes to this archive.

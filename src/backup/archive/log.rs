@@ -4,12 +4,10 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::TryStreamExt;
 
 use super::error::ArchiveError;
 use super::names::Segment;
 use super::plan::{Leg, logged};
-use super::segment::download;
 use super::storage::Storage;
 use super::time::Moment;
 use crate::domain::cell::Payload;
@@ -70,20 +68,13 @@ impl LogQuery {
         }
         let coverage = self.coverage(&legs).ok_or_else(|| ArchiveError::Empty(storage.url().to_owned()))?;
         for (leg, _) in &legs {
-            let (mut downloads, mut writes) = (download(&leg.history, self.segments_of(leg)), Vec::new());
-            while let Some(mut segment) = downloads.try_next().await? {
-                while segment.read(&mut writes)?.is_some() {
-                    for (position, time, entry) in writes.drain(..) {
-                        let (LogEntry::Delta(name, delta) | LogEntry::Keyed(_, name, delta)) = entry else { continue };
-                        let is_in_leg = position > leg.from.position && position <= leg.until.position;
-                        if !is_in_leg || time > leg.until.time || !self.matches(&name, time) {
-                            continue;
-                        }
-                        let write =
-                            LoggedWrite { time, kind: kind(&delta), key: name.key, history: leg.history.name() };
-                        if let ControlFlow::Break(reason) = visit(write) {
-                            return Ok(ControlFlow::Break(reason));
-                        }
+            let mut writes = Leg { segments: self.segments_of(leg), ..leg.clone() }.writes();
+            while let Some((_, time, entry)) = writes.next().await? {
+                let (LogEntry::Delta(name, delta) | LogEntry::Keyed(_, name, delta)) = entry else { continue };
+                if self.matches(&name, time) {
+                    let write = LoggedWrite { time, kind: kind(&delta), key: name.key, history: leg.history.name() };
+                    if let ControlFlow::Break(reason) = visit(write) {
+                        return Ok(ControlFlow::Break(reason));
                     }
                 }
             }

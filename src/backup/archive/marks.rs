@@ -1,6 +1,8 @@
 //! Marks are small files through which servers signal each other (`archive-format.md#marks`). Each has its own name, so
 //! a delayed request cannot overwrite a later mark.
 
+use super::time::Moment;
+
 pub(super) const MARKS: &str = "marks";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,6 +14,9 @@ pub(super) enum Mark {
         start: u64,
         position: u64,
     },
+    /// That run writes to another archive, or to none.
+    Left(u64),
+    Alive(Heartbeat),
     /// Another server asks whether the primary is running.
     Ping(u64),
     Pong(u64),
@@ -19,6 +24,19 @@ pub(super) enum Mark {
     Dismissed(Dismissal),
     /// An operator has confirmed that this history's line is a separate database.
     Separate,
+    /// Retention has deleted this superseded history's data.
+    Pruned,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Heartbeat {
+    /// The number of the run's start mark.
+    pub(super) start: u64,
+    /// Counts the heartbeats of the run.
+    pub(super) number: u64,
+    pub(super) time: Moment,
+    /// The time until the next heartbeat.
+    pub(super) interval_ms: u64,
 }
 
 /// The extent of a history's log when its stranded writes were dismissed. The default dismisses no writes.
@@ -38,7 +56,10 @@ pub(super) struct Marks {
     pub(super) pongs: u64,
     pub(super) dismissed: Option<Dismissal>,
     pub(super) is_separate: bool,
+    pub(super) is_pruned: bool,
+    pub(super) heartbeat: Option<Heartbeat>,
     last_stop: Option<(u64, u64)>,
+    last_left: Option<u64>,
 }
 
 impl Mark {
@@ -46,6 +67,11 @@ impl Mark {
         match self {
             Self::Start(start) => format!("{MARKS}/start-{start}"),
             Self::Stop { start, position } => format!("{MARKS}/stop-{start}-{position}"),
+            Self::Left(start) => format!("{MARKS}/left-{start}"),
+            Self::Alive(Heartbeat { start, number, time, interval_ms }) => {
+                format!("{MARKS}/alive-{start}-{number}-{}-{interval_ms}", time.0)
+            }
+            Self::Pruned => format!("{MARKS}/pruned"),
             Self::Ping(number) => format!("{MARKS}/ping-{number}"),
             Self::Pong(number) => format!("{MARKS}/pong-{number}"),
             Self::Dismissed(Dismissal { archived_end, known_end }) => {
@@ -67,6 +93,11 @@ impl Mark {
             ("pong", &[number]) => Self::Pong(number),
             ("dismissed", &[archived_end, known_end]) => Self::Dismissed(Dismissal { archived_end, known_end }),
             ("separate", []) => Self::Separate,
+            ("left", &[start]) => Self::Left(start),
+            ("alive", &[start, number, time, interval_ms]) => {
+                Self::Alive(Heartbeat { start, number, time: Moment(time), interval_ms })
+            }
+            ("pruned", []) => Self::Pruned,
             _ => return None,
         })
     }
@@ -91,6 +122,9 @@ impl Marks {
                     all.known_end = all.known_end.max(dismissal.known_end);
                 }
                 Mark::Separate => marks.is_separate = true,
+                Mark::Left(start) => marks.last_left = marks.last_left.max(Some(start)),
+                Mark::Alive(heartbeat) => marks.heartbeat = marks.heartbeat.max(Some(heartbeat)),
+                Mark::Pruned => marks.is_pruned = true,
                 Mark::Ping(_) => {}
             }
         }
@@ -102,6 +136,11 @@ impl Marks {
         self.last_stop.filter(|(start, _)| *start == self.starts).map(|(_, position)| position)
     }
 
+    /// Whether the primary's latest run does not write to this archive.
+    pub(super) fn has_left(self) -> bool {
+        self.last_left == Some(self.starts)
+    }
+
     /// Whether the primary has started or answered a ping since the `earlier` marks.
     pub(super) fn show_life_since(self, earlier: Self) -> bool {
         self.starts > earlier.starts || self.pongs > earlier.pongs
@@ -111,9 +150,12 @@ impl Marks {
     pub(super) fn outdate(self, mark: Mark) -> bool {
         const KEPT: u64 = 8;
         match mark {
-            Mark::Start(start) | Mark::Stop { start, .. } => start < self.starts.saturating_sub(KEPT),
+            Mark::Start(start) | Mark::Left(start) | Mark::Stop { start, .. } => {
+                start < self.starts.saturating_sub(KEPT)
+            }
             Mark::Ping(number) | Mark::Pong(number) => number < self.pongs.saturating_sub(KEPT),
-            Mark::Dismissed(_) | Mark::Separate => false,
+            Mark::Alive(heartbeat) => Some(heartbeat) < self.heartbeat,
+            Mark::Pruned | Mark::Dismissed(_) | Mark::Separate => false,
         }
     }
 }

@@ -2,6 +2,9 @@
 
 use std::io::Read;
 
+use futures_util::TryStreamExt;
+use futures_util::stream::BoxStream;
+
 use super::base::{Manifest, interruption};
 use super::chain::{Chain, Clones, Interruption};
 use super::choice::{Choice, choose};
@@ -9,6 +12,7 @@ use super::error::ArchiveError;
 use super::history::History;
 use super::names::{NO_RUN, Point, Segment};
 use super::record::Rollback;
+use super::segment::{SegmentReader, Write, download};
 use super::storage::Storage;
 use super::time::Moment;
 use super::tree::{Node, Tree, TreeReader};
@@ -27,6 +31,8 @@ pub(crate) struct Plan {
     /// The time up to which the history is known, whether it had writes or not.
     known_until: Moment,
     pub(super) rollback: Option<Rollback>,
+    /// Whether the history's primary has stopped cleanly or handed over.
+    pub(crate) has_clean_end: bool,
     /// Why the result may not be what the user expects.
     pub(crate) warnings: Vec<String>,
 }
@@ -56,11 +62,51 @@ impl Leg {
         Self { history: history.clone(), from, segments, until }
     }
 
+    pub(super) fn writes(&self) -> LegReader {
+        let downloads = download(&self.history, self.segments.clone());
+        LegReader {
+            downloads,
+            segment: None,
+            commit: Vec::new().into_iter(),
+            after: self.from.position,
+            until: self.until,
+        }
+    }
+
     /// The last point of the leg. Its position may be too high if the limit is a time.
     pub(super) fn end(&self) -> Point {
         let last = self.segments.last().map_or(self.from, |last| last.end);
         let time = last.time.min(self.until.time).max(self.from.time);
         Point { position: last.position.min(self.until.position).max(self.from.position), time, run: last.run }
+    }
+}
+
+/// Reads the writes of a leg in order.
+pub(super) struct LegReader {
+    downloads: BoxStream<'static, Result<SegmentReader, ArchiveError>>,
+    segment: Option<SegmentReader>,
+    commit: std::vec::IntoIter<Write>,
+    after: u64,
+    until: Limit,
+}
+
+impl LegReader {
+    pub(super) async fn next(&mut self) -> Result<Option<Write>, ArchiveError> {
+        let (after, until) = (self.after, self.until);
+        let is_in_leg =
+            |(position, time, _): &Write| *position > after && *position <= until.position && *time <= until.time;
+        loop {
+            tokio::task::consume_budget().await;
+            if let Some(write) = self.commit.find(is_in_leg) {
+                return Ok(Some(write));
+            }
+            let mut commit = Vec::new();
+            if self.segment.as_mut().map_or(Ok(None), |segment| segment.read(&mut commit))?.is_none() {
+                let Some(next) = self.downloads.try_next().await? else { return Ok(None) };
+                self.segment = Some(next);
+            }
+            self.commit = commit.into_iter();
+        }
     }
 }
 
@@ -112,7 +158,9 @@ impl Plan {
             let until = Limit { time, position: branch.map_or(u64::MAX, |point| point.position) };
             let base = bases.iter().copied().rfind(|base| base.time <= time && base.position <= until.position);
             let parent = node.record.parent.filter(|parent| parent.is_complete);
-            let Some(from) = base.or(node.record.start.filter(|_| parent.is_some())) else { break };
+            let Some(from) = base.or(node.record.start.filter(|_| parent.is_some() && !node.is_pruned())) else {
+                break;
+            };
             if from.time <= time {
                 let chain = match follow(&history, node, from, time, branch).await {
                     // Retention has deleted the start of the log.
@@ -124,6 +172,7 @@ impl Plan {
             }
             if let Some(base) = base {
                 let (manifest, warnings) = (Manifest::get(&history, base).await?, Vec::new());
+                let has_clean_end = restored.folder.marks.stopped_at().is_some() || restored.folder.end.is_some();
                 let restored = legs.last().map_or(&history, |leg| &leg.history).clone();
                 return Ok(Self {
                     history: restored,
@@ -133,6 +182,7 @@ impl Plan {
                     legs,
                     known_until,
                     rollback: None,
+                    has_clean_end,
                     warnings,
                 });
             }
@@ -140,6 +190,9 @@ impl Plan {
         }
         Err(match restored.folder.bases.first() {
             Some(first) => ArchiveError::Refused(format!("{restored} reaches back only to {}", first.time)),
+            None if restored.is_pruned() => {
+                ArchiveError::Refused(format!("{restored} is older than the retention period, and was pruned"))
+            }
             None if tree.nodes().count() == 1 => ArchiveError::Empty(storage.url().to_owned()),
             None => ArchiveError::Gap(format!(
                 "the current {restored} has no complete base backup yet: wait for its server to upload one, or restore \
@@ -227,7 +280,7 @@ pub(super) async fn logged(storage: &Storage, wanted: Option<u64>) -> Result<Vec
     let chosen = choose(storage, &tree, Choice::Command(wanted), None).await?;
     let (mut all, mut until) = (Vec::new(), Limit { time: Moment::MAX, position: u64::MAX });
     let mut gap_after = (!chosen.is_archived()).then(|| format!("the writes of {chosen} are not in this archive"));
-    for node in tree.ancestry(tree.last_archived(chosen)).collect::<Vec<_>>() {
+    for node in tree.ancestry(tree.last_archived(chosen)).take_while(|node| !node.is_pruned()).collect::<Vec<_>>() {
         let (history, start) = (History::new(storage.clone(), node.id), node.record.start);
         let listed = history.segments(start.map_or(0, |start| start.position)).await?;
         let before = |next: &Segment| Point { position: next.first - 1, time: Moment(0), run: next.parent };

@@ -31,7 +31,7 @@ use crate::store::{Fence, Store, records};
 use crate::support::receipt::Receipt;
 
 pub(crate) struct Replica {
-    store: Arc<dyn Store>,
+    pub(super) store: Arc<dyn Store>,
     fence: Arc<Fence>,
     lineage: Arc<LineageFile>,
     pub(super) shipper: Option<Shipper>,

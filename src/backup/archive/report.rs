@@ -1,9 +1,11 @@
 //! Describes a server's failover role for `ombak status`, the console and the metrics.
 
 use super::failover::{Local, Server, Status};
+use super::problem::LeftArchive;
 use super::replica::Replica;
 use super::shipper::lag_max;
 use super::storage::Storage;
+use super::time::Moment;
 use crate::support::receipt::Cause;
 use crate::support::telemetry::health::Notice;
 use crate::support::telemetry::measure::Measure;
@@ -15,7 +17,7 @@ const NOT_EXCLUSIVE: &str =
 pub(super) fn staleness(server: &Server<Replica>) -> Option<String> {
     let status = server.status.borrow();
     match server.local.fence().cause()? {
-        Cause::Standby if status.obstacle.is_some() => status.obstacle.clone(),
+        Cause::Standby if status.obstacle.is_some() => status.obstacle.as_ref().map(ToString::to_string),
         Cause::Standby if !status.has_checked => Some("the standby is catching up with the archive".to_owned()),
         Cause::Standby => (status.complete_at.age() > lag_max(server.options.interval))
             .then(|| format!("the standby is {} behind the archive", status.complete_at.age_text())),
@@ -24,12 +26,15 @@ pub(super) fn staleness(server: &Server<Replica>) -> Option<String> {
 }
 
 pub(super) fn measures(server: &Server<Replica>) -> Vec<Measure> {
+    let has_left = !server.departures().is_empty();
     if server.written.is_none() && server.followed.is_none() {
-        return Vec::new();
+        return Vec::from_iter(has_left.then(|| Measure::new(&metrics::ARCHIVE_CONFLICT, true)));
     }
     let status = server.status.borrow().clone();
     let mut measures = vec![Measure::new(&metrics::ARCHIVE_STALE, staleness(server).is_some())];
     if status.followed.is_some() {
+        let silence = status.sign_of_life.map(|sign| sign.time.age().as_secs_f64());
+        measures.extend(silence.map(|seconds| Measure::new(&metrics::ARCHIVE_PRIMARY_SILENCE, seconds)));
         measures.extend([
             Measure::new(&metrics::ARCHIVE_STANDBY_LAG, status.complete_at.age().as_secs_f64()),
             Measure::new(&metrics::ARCHIVE_STANDBY_WRITE_AGE, status.applied.age().as_secs_f64()),
@@ -39,13 +44,36 @@ pub(super) fn measures(server: &Server<Replica>) -> Vec<Measure> {
         measures.extend(server.local.shipper.iter().flat_map(|shipper| shipper.measures()));
         measures.extend([
             Measure::new(&metrics::ARCHIVE_STRANDED_WRITES, status.stranded.values().map(|it| it.count).sum::<u64>()),
-            Measure::new(&metrics::ARCHIVE_CONFLICT, status.conflict.is_some()),
+            Measure::new(&metrics::ARCHIVE_CONFLICT, status.conflict.is_some() || has_left),
         ]);
     }
     measures
 }
 
 pub(super) fn notices(server: &Server<Replica>) -> Vec<Notice> {
+    let (status, mut notices) = (server.status.borrow().clone(), role_notices(server));
+    if let Some(sign) = status.sign_of_life {
+        let advice = "it has stopped or cannot reach the archive. Start it, or promote a standby if it is lost";
+        let problem = (Moment::now() > sign.deadline).then(|| advice.to_owned());
+        notices.push(Notice {
+            name: "primary".to_owned(),
+            text: format!("silent for {}", sign.time.age_text()),
+            problem,
+        });
+    }
+    for departure in server.departures() {
+        let state = status.left_archives.get(&departure.url).cloned();
+        let state = state.unwrap_or_else(|| LeftArchive::Unreachable("no response".to_owned()));
+        let problem = format!(
+            "this server no longer writes to that archive. {state}. Restore archive_url, or confirm the change with \
+             `ombak archive leave`"
+        );
+        notices.push(Notice { name: "former archive".to_owned(), text: departure.url, problem: Some(problem) });
+    }
+    notices
+}
+
+fn role_notices(server: &Server<Replica>) -> Vec<Notice> {
     let Some(url) = server.followed.as_ref().or(server.written.as_ref()).map(Storage::url) else { return Vec::new() };
     let status = server.status.borrow().clone();
     let archive = server.local.shipper.iter().map(|shipper| shipper.notice());
@@ -55,8 +83,12 @@ pub(super) fn notices(server: &Server<Replica>) -> Vec<Notice> {
             Some(_) if server.followed.is_none() => {
                 ("is a former primary; restart it with standby_of_archive to make it a standby", None)
             }
-            Some(_) => ("is a former primary", status.obstacle),
-            None => ("is the primary", primary_problem(&status, url, server.written.is_some())),
+            Some(_) => ("is a former primary", status.obstacle.map(|obstacle| obstacle.to_string())),
+            None => {
+                let role =
+                    if server.is_current_primary() { "is the primary" } else { "accepts writes, but fails /writez" };
+                (role, primary_problem(&status, server.written.is_some()))
+            }
         };
         let text = format!("this server {role}{caveat}");
         return archive.chain([Notice { name: "failover".to_owned(), text, problem }]).collect();
@@ -69,7 +101,7 @@ pub(super) fn notices(server: &Server<Replica>) -> Vec<Notice> {
     [Notice { name: "standby".to_owned(), text, problem: staleness(server) }].into_iter().chain(archive).collect()
 }
 
-fn primary_problem(status: &Status, url: &str, has_archive: bool) -> Option<String> {
+fn primary_problem(status: &Status, has_archive: bool) -> Option<String> {
     let unverified = (has_archive && !status.is_verified).then(|| {
         "this server accepts writes, but has not been able to tell its standbys so, or to check whether one of them was \
          promoted. Do not promote a standby until you have stopped this server or it reaches the archive"
@@ -78,12 +110,15 @@ fn primary_problem(status: &Status, url: &str, has_archive: bool) -> Option<Stri
     let stranded = status.stranded.iter().map(|(id, stranded)| {
         let stranded = stranded.describe(&format!("history {id:016x}"), "this server");
         format!(
-            "{stranded}. Restore that history with \
-             `ombak --data-dir stranded restore --from-archive {url} --history {id:016x}`, export the missing \
-             data from it, import that data here, and then run `ombak archive dismiss --history {id:016x}`. An export \
-             omits users, permissions and Atomix maps: to read those, start a server without archive_url on the \
-             restored directory"
+            "{stranded}. Run `ombak archive merge --history {id:016x}`, or give them up with `ombak archive dismiss \
+             --history {id:016x}`"
         )
     });
-    status.conflict.clone().into_iter().chain(stranded).chain(unverified).reduce(|all, next| format!("{all}; {next}"))
+    status
+        .conflict
+        .iter()
+        .map(ToString::to_string)
+        .chain(stranded)
+        .chain(unverified)
+        .reduce(|all, next| format!("{all}; {next}"))
 }

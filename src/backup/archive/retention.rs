@@ -6,13 +6,16 @@
 use std::time::Duration;
 
 use super::base::Manifest;
-use super::decide::standing::needed_from;
+use super::decide::losses::cut_off;
+use super::decide::standing::{conflict, needed_from};
 use super::directory::intended_key;
 use super::error::{ArchiveError, collect_fault};
 use super::history::History;
+use super::marks::Mark;
 use super::names::{LOG, PARTS, Point, Segment};
 use super::time::Moment;
-use super::tree::TreeReader;
+use super::tree::{Node, Tree, TreeReader};
+use super::write_count::WriteCounter;
 
 /// The longest time between the two steps.
 const GRACE_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -35,6 +38,100 @@ pub(super) async fn prune(
     Ok(withdrawn.or((!old.is_empty()).then(|| (Moment::now(), first_kept))))
 }
 
+/// Applies the retention to the histories that `own` has superseded. Their records and marks stay, so that the tree
+/// stays connected. Their data is deleted in one step, a grace period after it has left the retention period.
+pub(super) async fn prune_superseded(own: &History, retention: Duration) -> Result<(), ArchiveError> {
+    let (storage, age_max) = (own.storage(), retention.saturating_add(retention.min(GRACE_MAX)));
+    if History::all(storage).await?.len() < 2 {
+        return Ok(());
+    }
+    let tree = TreeReader::new(storage).read_all().await?;
+    let is_undisputed = |node: &&Node| tree.is_current(node) && conflict(&tree, node, true).is_none();
+    let Some(current) = tree.node(own.id).filter(is_undisputed) else { return Ok(()) };
+    let (needed, mut result) = (needed_ancestry(own, &tree, current, retention, age_max).await?, Ok(()));
+    let is_period_covered = needed.len() < tree.ancestry(current).count();
+    for (node, cut) in cut_off(&tree, current) {
+        let (history, Some(cut)) = (own.sibling(node.id), cut) else { continue };
+        // A restore of a child starts from the parent's last base backup before the branch point.
+        let mut branches = needed.iter().filter_map(|child| child.record.parent);
+        let branch = branches.find(|branch| branch.history == node.id).map(|branch| branch.point.position);
+        let stranded = WriteCounter::default().stranded(storage, node, Some(cut)).await?;
+        let other_branch = needed_from(&tree, node.id, Moment::now(), age_max.max(GRACE_MAX));
+        let needed_from = [branch, other_branch, stranded.map(|_| cut)].into_iter().flatten().min();
+
+        let was_recently_current = node.successor.is_some_and(|successor| successor.time.age() < age_max);
+        let is_needed = needed_from.is_some() || !is_period_covered || was_recently_current;
+        // A failure in a full archive must not keep the other histories from being pruned.
+        result = result.and(delete_old_bases(&history, node, needed_from.map_or(cut, |it| it.min(cut)), age_max).await);
+        if !is_needed {
+            result = result.and(delete_if_expired(&history, node, cut, age_max).await);
+        }
+    }
+    result
+}
+
+/// `current` and its ancestors, as long as each needs its predecessor to restore the whole retention period.
+async fn needed_ancestry<'a>(
+    own: &History,
+    tree: &'a Tree,
+    current: &'a Node,
+    retention: Duration,
+    age_max: Duration,
+) -> Result<Vec<&'a Node>, ArchiveError> {
+    let mut needed = Vec::new();
+    for node in tree.ancestry(current).collect::<Vec<_>>() {
+        let base = node.folder.bases.iter().copied().rfind(|base| base.time.age() >= retention);
+        if let Some(base) = base.filter(|_| node.record.began.age() >= age_max)
+            && is_intact(&own.sibling(node.id), base).await?
+        {
+            break;
+        }
+        needed.push(node);
+    }
+    Ok(needed)
+}
+
+/// Deletes everything before the last intact base backup that is older than `age_max` and not after `position`.
+async fn delete_old_bases(
+    history: &History,
+    node: &Node,
+    position: u64,
+    age_max: Duration,
+) -> Result<(), ArchiveError> {
+    let bases = &node.folder.bases;
+    let Some(first) = bases.iter().rposition(|base| base.time.age() >= age_max && base.position <= position) else {
+        return Ok(());
+    };
+    if let (old, kept @ &[base, ..]) = bases.split_at(first)
+        && is_intact(history, base).await?
+    {
+        history.delete(old.iter().map(|base| base.manifest_key()).collect::<Vec<_>>()).await?;
+        delete_before(history, base.position, kept).await?;
+    }
+    Ok(())
+}
+
+/// The log after `cut` stays. It contains only bookkeeping, but would count as stranded writes if it were missing.
+async fn delete_if_expired(history: &History, node: &Node, cut: u64, age_max: Duration) -> Result<(), ArchiveError> {
+    let bases = &node.folder.bases;
+    let segments = history.segments(bases.last().map_or(0, |base| base.position)).await?;
+    let points = segments.iter().filter(|it| it.first <= cut).map(|it| it.end).chain(bases.iter().copied());
+    if points.map(|point| point.time).fold(node.record.began, Moment::max).age() < age_max {
+        return Ok(());
+    }
+    if !node.folder.marks.is_pruned {
+        history.mark(Mark::Pruned).await?;
+    }
+    history.delete(bases.iter().map(|base| base.manifest_key()).collect::<Vec<_>>()).await?;
+    // A former primary that has returned may be uploading a new base backup.
+    delete_parts(history, |base| base.time.age() >= age_max).await?;
+    delete_log(history, cut).await
+}
+
+async fn is_intact(history: &History, base: Point) -> Result<bool, ArchiveError> {
+    Ok(collect_fault(Manifest::get_with_parts(history, base).await, &mut Vec::new())?.is_some())
+}
+
 /// The number of base backups that no restore needs.
 async fn count_obsolete(history: &History, bases: &[Point], retention: Duration) -> Result<usize, ArchiveError> {
     // The oldest point in time within the retention needs the last base backup before it.
@@ -48,7 +145,7 @@ async fn count_obsolete(history: &History, bases: &[Point], retention: Duration)
     }
     // Never delete a base backup in favour of one that has lost a part.
     while let Some(&base) = bases.get(first).filter(|_| first > 0)
-        && collect_fault(Manifest::get_with_parts(history, base).await, &mut Vec::new())?.is_none()
+        && !is_intact(history, base).await?
     {
         first -= 1;
     }
@@ -57,6 +154,10 @@ async fn count_obsolete(history: &History, bases: &[Point], retention: Duration)
 
 async fn delete_before(history: &History, position: u64, kept: &[Point]) -> Result<(), ArchiveError> {
     delete_parts(history, |base| base.position <= position && !kept.contains(&base)).await?;
+    delete_log(history, position).await
+}
+
+async fn delete_log(history: &History, position: u64) -> Result<(), ArchiveError> {
     let is_old = move |key: &str, _| {
         let (segment, _) = Segment::parse(intended_key(key))?;
         (segment.end.position <= position).then(|| key.to_owned())

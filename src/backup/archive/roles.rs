@@ -1,7 +1,7 @@
 //! The handle through which startup, commands and metrics reach a server's failover role.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::{SetOnce, mpsc, oneshot, watch};
@@ -11,6 +11,7 @@ use super::decide::promotion::PromotionMode;
 use super::error::ArchiveError;
 use super::failover::{self, Local, Options, Order, Promoted, Server};
 use super::following::Following;
+use super::merge::{Merge, MergeSummary};
 use super::record::Reason;
 use super::replica::{Applier, Replica};
 use super::report;
@@ -30,7 +31,11 @@ pub(crate) struct Roles {
     running: Option<(Arc<Server<Replica>>, mpsc::Sender<Order>)>,
     /// Set once the server has created its declared bucket types. Contains the reason if that has failed.
     pub(crate) types_made: Arc<SetOnce<Option<String>>>,
+    merging: Arc<tokio::sync::Mutex<()>>,
+    stop_listeners: Arc<Mutex<Vec<StopListener>>>,
 }
+
+type StopListener = Box<dyn FnOnce(&str) + Send>;
 
 impl fmt::Debug for Roles {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -49,7 +54,7 @@ impl Roles {
         let server = Arc::new(Server { local, written, followed, options, status: watch::Sender::default() });
         server.begin_role(following.as_ref().filter(|following| !following.is_promoted));
         let (orders, received) = mpsc::channel(1);
-        let roles = Self { running: Some((server.clone(), orders)), types_made: Arc::default() };
+        let roles = Self { running: Some((server.clone(), orders)), ..Self::default() };
         (roles, Box::pin(async move { match failover::run(&*server, following, received).await {} }))
     }
 
@@ -62,11 +67,11 @@ impl Roles {
     /// # Errors
     /// When the store was restored automatically, and it is not known whether another primary is running.
     pub(crate) async fn check_before_writing(&self) -> Result<(), ArchiveError> {
-        let Some(server) = self.server().filter(|it| it.written.is_some() && it.local.fence().cause().is_none()) else {
+        let Some(server) = self.server().filter(|it| it.local.fence().cause().is_none()) else {
             return Ok(());
         };
-        drop(timeout(PRIMARY_CHECK_TIME, server.wait_for(|status| status.has_checked)).await);
-        match server.local.lineage().and_then(|lineage| lineage.source) {
+        drop(timeout(PRIMARY_CHECK_TIME, server.wait_for(|status| server.has_announced(status))).await);
+        match server.written.as_ref().and_then(|_| server.local.lineage()?.source) {
             Some(source) if source.reason == Reason::Recovery => Err(ArchiveError::Refused(
                 "the store was restored from the archive, but cannot be registered there: start the server again when \
                  the archive accepts writes"
@@ -97,6 +102,44 @@ impl Roles {
         }
     }
 
+    /// Registers a command that must be told if the server stops with unarchived writes.
+    pub(crate) fn on_unarchived_writes(&self, listener: StopListener) {
+        self.stop_listeners.lock().unwrap_or_else(PoisonError::into_inner).push(listener);
+    }
+
+    /// Tells those commands what the archive lacks after [`Self::stop`] was cut short.
+    pub(crate) fn report_unarchived_writes(&self) {
+        let Some(lack) = self.server().and_then(|server| server.local.shipper.as_ref()?.unarchived_writes()) else {
+            return;
+        };
+        let text = format!(
+            "the server has stopped, but its archive {lack}. Keep the data directory, and start the server again when \
+             it can reach the archive"
+        );
+        self.stop_listeners
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .drain(..)
+            .for_each(|listener| listener(&text));
+    }
+
+    /// Ends the reports about the archives that the server has left, and returns their URLs.
+    pub(crate) fn confirm_departures(&self) -> Result<Vec<String>, ArchiveError> {
+        let Some(server) = self.server().filter(|server| !server.departures().is_empty()) else {
+            let reason = "there is no change to confirm: first restart the server with another archive_url, or none";
+            return Err(ArchiveError::Refused(reason.to_owned()));
+        };
+        let urls = server.departures().into_iter().map(|departure| departure.url).collect();
+        server.change_lineage(|lineage| lineage.departures.iter_mut().for_each(|it| it.is_confirmed = true))?;
+        Ok(urls)
+    }
+
+    pub(crate) async fn merge(&self, merge: Merge<'_>) -> Result<MergeSummary, ArchiveError> {
+        let refused = |reason: &str| ArchiveError::Refused(reason.to_owned());
+        let _merging = self.merging.try_lock().map_err(|_| refused("another merge is running"))?;
+        merge.run(self.server().ok_or_else(|| refused("this server has no archive"))?).await
+    }
+
     pub(crate) fn measures(&self) -> Vec<Measure> {
         self.server().map(report::measures).unwrap_or_default()
     }
@@ -110,7 +153,11 @@ impl Roles {
         report::staleness(self.server()?)
     }
 
-    pub(crate) fn write_refusal(&self) -> Option<Cause> {
+    pub(crate) fn is_current_primary(&self) -> bool {
+        self.server().is_none_or(Server::is_current_primary)
+    }
+
+    fn write_refusal(&self) -> Option<Cause> {
         self.server()?.local.fence().cause()
     }
 
@@ -125,10 +172,14 @@ impl Roles {
         let (reply, replied) = oneshot::channel();
         drop(orders.send(Order::Promote { mode, followed, reply }).await);
         let interrupted = |_| ArchiveError::Refused("the promotion was interrupted: run `ombak promote` again".into());
-        let Promoted { text, warning } = replied.await.map_err(interrupted)??;
+        let Promoted { text, warning, handover } = replied.await.map_err(interrupted)??;
         // Restores and other standbys should find the new history by the time the command returns.
         drop(timeout(PRIMARY_CHECK_TIME, server.wait_for(|status| status.has_checked)).await);
         let types = timeout(PRIMARY_CHECK_TIME, self.types_made.wait()).await.ok().cloned().flatten();
-        Ok(Promoted { text, warning: warning.into_iter().chain(types).reduce(|all, next| format!("{all}; {next}")) })
+        Ok(Promoted {
+            text,
+            handover,
+            warning: warning.into_iter().chain(types).reduce(|all, next| format!("{all}; {next}")),
+        })
     }
 }

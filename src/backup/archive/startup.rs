@@ -3,18 +3,22 @@
 use std::path::Path;
 
 use bytes::Bytes;
+use tokio::time::sleep;
 
+use super::decide::SILENCE_TIME;
 use super::error::ArchiveError;
 use super::following::Following;
 use super::history::History;
-use super::lineage::Lineage;
+use super::lineage::{Departure, Lineage};
 use super::lineage_file::{self, LineageFile, random};
+use super::marks::Mark;
 use super::names::Point;
 use super::plan::Plan;
 use super::record::{Branch, Reason, Source};
 use super::storage::Storage;
 use super::time::Moment;
 use super::tree::{Node, Tree, TreeReader};
+use crate::support::fault;
 
 /// An archive, as the server with one origin finds it.
 pub(crate) struct Overview {
@@ -35,9 +39,33 @@ impl Overview {
         self.tree.last_of(&self.origin).map(Node::to_string)
     }
 
-    /// Whether the current primary ran on this host and path.
-    pub(crate) fn was_primary(&self) -> bool {
-        self.tree.last_of(&self.origin).is_some_and(|own| self.tree.is_main(own) && own.is_archived())
+    /// The current history, if its primary has this server's name and path.
+    pub(super) fn current_of_origin(&self) -> Option<&Node> {
+        self.tree.last_of(&self.origin).filter(|own| self.tree.is_main(own) && own.is_archived())
+    }
+
+    /// Whether a promotion has made this server the current primary. The origin does not show that if the replaced
+    /// primary had the same one.
+    pub(crate) fn was_promoted_here(&self) -> bool {
+        let Some(own) = self.current_of_origin().map(Node::place) else { return false };
+        let earlier = self.tree.members(own.line).filter(|node| node.place().rank.term < own.rank.term);
+        let replaced = earlier.max_by_key(|node| node.place().rank);
+        own.rank.term > 0 && replaced.is_none_or(|replaced| replaced.record.origin != self.origin)
+    }
+
+    /// Whether a server that is configured as a standby, and has an empty store, must restore itself as the primary.
+    pub(crate) async fn should_resume(&self, storage: &Storage) -> Result<bool, ArchiveError> {
+        if fault::is_planted("trust-origin") {
+            return Ok(self.current_of_origin().is_some());
+        }
+        let Some(own) = self.current_of_origin().filter(|_| self.was_promoted_here()) else { return Ok(false) };
+        let (history, marks) = (History::new(storage.clone(), own.id), own.folder.marks);
+        if marks.stopped_at().is_some() || marks.has_left() {
+            return Ok(!marks.has_left());
+        }
+        history.mark(Mark::Ping(marks.pongs + 1)).await?;
+        sleep(SILENCE_TIME).await;
+        Ok(!history.marks().await?.show_life_since(marks))
     }
 
     /// The history of the standby that took over from this origin, if one did.
@@ -76,6 +104,19 @@ impl LineageFile {
         // The role saves it again before it writes to the archive.
         drop(self.update(|saved| *saved = Some(lineage)));
         Ok(())
+    }
+
+    /// Records the configured archive at startup. Returns the archives that the server has left without confirmation.
+    pub(crate) fn note_archive(&self, written: Option<&Storage>, endpoint: &str) -> Vec<Departure> {
+        if self.exists() {
+            // If this fails, the next start finds the same change.
+            drop(
+                self.update(|saved| {
+                    saved.iter_mut().for_each(|it| it.note_archive(written.map(Storage::url), endpoint))
+                }),
+            );
+        }
+        self.get().map(Lineage::unconfirmed_departures).unwrap_or_default()
     }
 
     /// Whether the store was restored, repaired or copied, and has not been archived since.

@@ -17,6 +17,7 @@ use super::error::ArchiveError;
 use super::s3::{S3, S3Options};
 use crate::domain::printable;
 
+const SAME_USER_HINT: &str = "; all servers of a directory archive need the same numeric user ID";
 /// An error response can be a whole web page.
 const REASON_CHARS_MAX: usize = 600;
 /// How long a patient handle retries an operation after its first failure.
@@ -223,7 +224,8 @@ impl Storage {
             };
             if first_failure.get_or_insert_with(Instant::now).elapsed() >= self.patience || !self.may_recover(&error) {
                 let reason = printable::line(error.to_string().chars().take(REASON_CHARS_MAX).collect::<String>());
-                return Err(ArchiveError::Storage(format!("cannot {verb} {}/{key}: {reason}", self.url)));
+                let hint = if is_refusal(&error) && self.is_directory() { SAME_USER_HINT } else { "" };
+                return Err(ArchiveError::Storage(format!("cannot {verb} {}/{key}: {reason}{hint}", self.url)));
             }
             sleep(pause).await;
             pause = PAUSE_MAX.min(pause * 2);

@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use indicatif::HumanBytes;
@@ -42,10 +41,7 @@ pub(crate) struct Survey {
     gaps: Vec<Moment>,
     pub(crate) faults: Vec<String>,
     promoted_at: Option<Moment>,
-    /// Whether `stranded` comes from a comparison with the only current history, and that history is in this archive.
-    is_compared: bool,
-    /// Why a superseded history must not be deleted. `None` if that was not checked.
-    keep_reasons: Option<Vec<String>>,
+    is_pruned: bool,
 }
 
 impl Survey {
@@ -69,7 +65,6 @@ impl Survey {
             let mut survey = Self::of(&History::new(storage.clone(), node.id), tree, node).await?;
             if let Some(&(_, cut)) = cuts.iter().find(|(superseded, _)| superseded.id == node.id) {
                 survey.stranded = WriteCounter::default().stranded(storage, node, cut).await?;
-                survey.is_compared = matches!(tree.candidates()[..], [current] if current.is_archived());
             }
             surveys.push(survey);
         }
@@ -97,8 +92,7 @@ impl Survey {
             gaps,
             faults: node.folder.faults.clone(),
             promoted_at: node.successor.filter(|it| it.is_promoted).map(|it| it.time),
-            is_compared: false,
-            keep_reasons: None,
+            is_pruned: node.is_pruned(),
         };
         let mut broken = Vec::new();
         for &base in &listed_bases {
@@ -117,7 +111,7 @@ impl Survey {
         // Until its first base backup, a history is restored through its parent.
         let parent = node.record.parent.filter(|it| it.is_complete).and_then(|it| tree.node(it.history));
         let has_base = parent.is_some_and(|parent| tree.ancestry(parent).any(|it| !it.folder.bases.is_empty()));
-        let start = node.record.start.filter(|_| has_base && listed_bases.is_empty());
+        let start = node.record.start.filter(|_| has_base && listed_bases.is_empty() && !node.is_pruned());
         if listed_bases.is_empty() && start.is_none() && node.may_have_data() && survey.standing == "current" {
             survey.faults.push("the current history has no complete base backup yet".to_owned());
         }
@@ -176,51 +170,6 @@ impl Survey {
         }
     }
 
-    /// Determines which superseded histories are still needed. `all` is every history of the archive, the oldest first.
-    pub(crate) fn check_deletion(all: &mut [Self], retention: Duration) {
-        let is_old = |time: Moment| time.age() >= retention;
-        let is_expired = |it: &Self| it.spans.iter().all(|(_, last)| is_old(*last));
-        let may_need_parent = |it: &&Self| {
-            let is_obsolete = it.is_compared && it.stranded.is_none() && is_expired(it);
-            let has_old_base = it.faults.is_empty() && it.bases.iter().any(|(base, _)| is_old(base.time));
-            !is_obsolete && !has_old_base
-        };
-        let dependents: Vec<_> = all.iter().filter(may_need_parent).map(Self::id).collect();
-        let mut previous = None;
-        for survey in all.iter_mut().filter(|it| it.standing == "superseded") {
-            let (id, mut reasons) = (survey.id(), Vec::new());
-            if survey.stranded.is_some() {
-                reasons.push("its stranded writes have not been dismissed".to_owned());
-            }
-            if !survey.is_compared {
-                reasons.push("the archive does not show that a single current history has its writes".to_owned());
-            }
-            if !is_expired(survey) {
-                reasons.push("it restores times within the retention period".to_owned());
-            }
-            if let Some(other) = dependents.iter().find(|other| **other != id) {
-                reasons.push(format!(
-                    "history {other:016x} has a fault, or no base backup older than the retention period"
-                ));
-            }
-            // Deleting a later history first would hide the stranded writes of the earlier ones.
-            if let Some(older) = previous.replace(id) {
-                reasons.push(format!("history {older:016x} must be deleted first"));
-            }
-            survey.keep_reasons = Some(reasons);
-        }
-    }
-
-    fn write_deletion(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.keep_reasons.as_deref() {
-            None => Ok(()),
-            Some([]) => {
-                writeln!(f, "  can be deleted once every server that used it is retired or on the current history")
-            }
-            Some(reasons) => writeln!(f, "  do not delete: {}", reasons.join("; ")),
-        }
-    }
-
     pub(super) fn id(&self) -> u64 {
         self.history.id
     }
@@ -266,7 +215,7 @@ impl Survey {
             "segments": self.segments.len(),
             "size_bytes": self.size_bytes(),
             "promoted_at": self.promoted_at.map(|time| time.to_string()),
-            "keep_reasons": self.keep_reasons,
+            "pruned": self.is_pruned,
             "faults": self.faults,
         })
     }
@@ -275,10 +224,15 @@ impl Survey {
 impl fmt::Display for Survey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some((_, last)) = self.spans.last() else {
-            let state = if self.bases.is_empty() { "has no complete base" } else { "restores no moment" };
+            let state = if self.is_pruned {
+                "is older than the retention period, and was pruned"
+            } else if self.bases.is_empty() {
+                "has no complete base"
+            } else {
+                "restores no moment"
+            };
             writeln!(f, "history {}: it {state}", self.history.name())?;
             self.write_stranded(f)?;
-            self.write_deletion(f)?;
             return self.write_faults(f);
         };
         writeln!(f, "history {}, of {}", self.history.name(), printable::line(&self.record.origin))?;
@@ -297,7 +251,6 @@ impl fmt::Display for Survey {
             writeln!(f, "  a standby was promoted at {time}")?;
         }
         self.write_stranded(f)?;
-        self.write_deletion(f)?;
         self.write_faults(f)
     }
 }

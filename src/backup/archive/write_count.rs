@@ -36,6 +36,8 @@ pub(super) struct Stranded {
     /// Whether the successor has no branch point, and so may lack any data of the history. The count then covers the
     /// whole log, but not the inherited writes.
     pub(super) is_whole_history: bool,
+    /// Whether the history's primary has left the archive, and so may have any number of further writes.
+    pub(super) has_left: bool,
 }
 
 /// Remembers, for each history, the position that it counts from and the segments that it has counted.
@@ -53,6 +55,10 @@ impl Stranded {
     /// Says that the writes are stranded in `history`, and missing from `successor`.
     pub(super) fn describe(self, history: &str, successor: &str) -> String {
         match self.count {
+            _ if self.has_left => format!(
+                "an unknown number of writes may be stranded in {history}, because its primary has left the archive \
+                 and may still accept writes. Restart that server with its former archive_url"
+            ),
             _ if self.is_whole_history => format!(
                 "an unknown number of writes may be stranded in {history}. Ombak cannot determine which of its writes \
                  {successor} lacks, usually because a dump or checkpoint was restored"
@@ -76,10 +82,17 @@ impl WriteCounter {
             written.extend_to(node.known_end());
         }
         let Written { count, since, .. } = written;
+        let has_left = node.has_unarchived_primary() && node.folder.marks.dismissed_writes().is_none();
+        let count = count.max(has_left.into());
         let stranded = match cut {
-            Some(_) => Stranded { count, since, is_whole_history: false },
+            Some(_) => Stranded { count, since, is_whole_history: false, has_left },
             // A history that has uploaded nothing yet still has the data that it inherited.
-            None => Stranded { count: count.max(node.may_have_data().into()), since: None, is_whole_history: true },
+            None => Stranded {
+                count: count.max(node.may_have_data().into()),
+                since: None,
+                is_whole_history: true,
+                has_left,
+            },
         };
         Ok((stranded.count > 0).then_some(stranded))
     }
@@ -125,7 +138,8 @@ pub(super) async fn archived_end(storage: &Storage, node: &Node) -> Result<u64, 
 pub(crate) async fn dismiss(storage: &Storage, id: u64) -> Result<bool, ArchiveError> {
     let tree = TreeReader::new(storage).read_all().await?;
     let node = tree.node(id).ok_or_else(|| ArchiveError::NoHistory { url: storage.url().to_owned(), id })?;
-    let is_main = tree.is_main(node);
+    let is_current = !tree.is_superseded(node);
+    let is_main = is_current && tree.is_main(node);
     let has_rival = tree.challenged_by(node).is_some() || tree.nodes().any(|it| it.id != id && tree.is_main(it));
     if is_main && !has_rival {
         // Marking it as separate would hide all of its future conflicts.
@@ -135,7 +149,7 @@ pub(crate) async fn dismiss(storage: &Storage, id: u64) -> Result<bool, ArchiveE
         )));
     }
     // A current history has no stranded writes yet, so a later takeover must still report the writes that it lacks.
-    let dismissal = match tree.is_current(node) {
+    let dismissal = match is_current {
         true => Dismissal::default(),
         false => Dismissal { archived_end: archived_end(storage, node).await?, known_end: node.known_end().max(1) },
     };

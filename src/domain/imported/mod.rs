@@ -51,6 +51,8 @@ pub(crate) enum Verdict {
     Unchanged,
     /// Only this side has changed.
     Keep,
+    /// The source lacks an object that may have been imported from elsewhere.
+    OtherSource,
     Conflict(Conflict),
 }
 

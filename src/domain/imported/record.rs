@@ -8,6 +8,8 @@ use crate::domain::dot::Time;
 use crate::domain::riak_object::RiakObject;
 
 const VERSION: u8 = 1;
+/// The source is stored as a last clock entry with this prefix and a count of 0, which earlier releases ignore.
+const SOURCE_PREFIX: &[u8] = b"\0from ";
 
 /// What the import did last with an object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,6 +36,8 @@ pub(crate) struct Record {
     pub(super) vclock: Bytes,
     /// The clock of its set or map, in the order of the actors' numbers.
     pub(super) clock: Vec<(Bytes, u64)>,
+    /// The address at which an import last found the object. Releases up to 0.4.0 did not record it.
+    pub(crate) source: Option<Bytes>,
 }
 
 /// An object as the source has it now.
@@ -51,7 +55,7 @@ impl Arrival {
         let clock = self.object.clock.clone();
         let (cells, written) = generation.stamp(self.object, now);
         let last = Last::Copied(self.digest);
-        (cells, Record { last, is_written_here: false, generation, written, vclock: self.vclock, clock })
+        (cells, Record { last, is_written_here: false, generation, written, vclock: self.vclock, clock, source: None })
     }
 }
 
@@ -62,6 +66,10 @@ impl Record {
 
     pub(crate) fn removed(generation: Generation) -> Self {
         Self { last: Last::Removed, generation, ..Self::default() }
+    }
+
+    pub(crate) fn is_from(&self, source: &str) -> bool {
+        self.source.as_deref() == Some(source.as_bytes())
     }
 
     pub(crate) fn encode(&self) -> Bytes {
@@ -81,6 +89,10 @@ impl Record {
             put_bytes(name, &mut out);
             out.put_u64(*count);
         }
+        if let Some(source) = &self.source {
+            put_bytes(&[SOURCE_PREFIX, source].concat(), &mut out);
+            out.put_u64(0);
+        }
         out.into()
     }
 
@@ -97,7 +109,9 @@ impl Record {
         while !bytes.is_empty() {
             clock.push((take_bytes(&mut bytes)?, bytes.try_get_u64().ok()?));
         }
-        Some(Self { last, is_written_here: head[1] == 3, generation, written, vclock, clock })
+        let source = clock.pop_if(|(name, count)| *count == 0 && name.starts_with(SOURCE_PREFIX));
+        let source = source.map(|(name, _)| name.slice(SOURCE_PREFIX.len()..));
+        Some(Self { last, is_written_here: head[1] == 3, generation, written, vclock, clock, source })
     }
 }
 

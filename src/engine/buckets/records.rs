@@ -13,6 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::ready_made::looks_ready_made;
 use crate::domain::feed::Feeds;
 use crate::domain::key::{BucketName, DEFAULT_TYPE};
+use crate::domain::printable;
 use crate::domain::props::{BucketProps, EXPIRE_AFTER_MS, Inherits};
 use crate::domain::search::{IndexRecord, SchemaRecord};
 use crate::engine::error::EngineError;
@@ -306,6 +307,17 @@ fn set<K: Clone + Eq + Hash, V>(map: &mut HashMap<K, V>, key: &K, value: Option<
 fn bucket_key(bucket: &BucketName) -> Bytes {
     let length = (bucket.bucket_type.len() as u64).to_be_bytes();
     [BUCKET_RECORDS, &length, &bucket.bucket_type, &bucket.bucket].concat().into()
+}
+
+/// The key of any record in printable form, such as `bucket/TYPE/BUCKET`.
+pub(crate) fn record_text(key: &[u8]) -> String {
+    let names = key.strip_prefix(BUCKET_RECORDS).and_then(|rest| {
+        let (length, names) = rest.split_first_chunk()?;
+        names.split_at_checked(u64::from_be_bytes(*length).try_into().ok()?)
+    });
+    printable::line(
+        names.map_or(key.to_vec(), |(bucket_type, bucket)| [BUCKET_RECORDS, bucket_type, b"/", bucket].concat()),
+    )
 }
 
 /// A record as it is stored.

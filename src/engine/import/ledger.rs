@@ -1,5 +1,5 @@
-//! The ledger of imports: what they have copied, and how far they are. Its entries are plain objects of a bucket type
-//! that nobody can create. So no client sees them, and both stores and all backups keep them.
+//! The ledger of imports and merges: what they have copied, and how far they are. Its entries are objects of a bucket
+//! type that nobody can create. So no client sees them, and both stores and all backups keep them.
 
 use bytes::Bytes;
 
@@ -29,28 +29,47 @@ pub(crate) enum Topic<'a> {
     Unfinished(&'a Bytes),
     /// An import follows a type. It writes this entry again and again.
     Following(&'a Bytes),
+    /// The position up to which a history's stranded writes to a type have been merged or skipped.
+    MergedUntil {
+        history: u64,
+        bucket_type: &'a Bytes,
+    },
+    /// Why a merge has skipped a write.
+    Skipped {
+        history: u64,
+        position: u64,
+    },
+    /// The [offsets](crate::domain::stranded) of an object's counters.
+    Offsets(&'a ObjectName),
 }
 
 impl Topic<'_> {
-    fn name(self) -> ObjectName {
+    pub(in crate::engine) fn is_merge_progress(name: &ObjectName) -> bool {
+        name.bucket.bucket_type == LEDGER_TYPE && matches!(name.bucket.bucket.first(), Some(b'm' | b'k'))
+    }
+
+    pub(in crate::engine) fn name(self) -> ObjectName {
         let none = &Bytes::new();
         let (letter, bucket_type, bucket, key) = match self {
-            Self::Object(name) => (b'o', &name.bucket.bucket_type, &name.bucket.bucket, &name.key),
-            Self::BucketProps(name) => (b'b', &name.bucket_type, none, &name.bucket),
-            Self::TypeProps(name) => (b't', none, none, name),
-            Self::Unfinished(name) => (b'u', none, none, name),
-            Self::Following(name) => (b'f', none, none, name),
+            Self::Object(name) => (b'o', &name.bucket.bucket_type, &name.bucket.bucket, name.key.clone()),
+            Self::BucketProps(name) => (b'b', &name.bucket_type, none, name.bucket.clone()),
+            Self::TypeProps(name) => (b't', none, none, name.clone()),
+            Self::Unfinished(name) => (b'u', none, none, name.clone()),
+            Self::Following(name) => (b'f', none, none, name.clone()),
+            Self::MergedUntil { history, bucket_type } => (b'm', bucket_type, none, format!("{history:016x}").into()),
+            Self::Skipped { history, position } => (b'k', none, none, format!("{history:016x}-{position}").into()),
+            Self::Offsets(name) => (b'c', &name.bucket.bucket_type, &name.bucket.bucket, name.key.clone()),
         };
         let mut group = vec![letter];
         put_bytes(bucket_type, &mut group);
         group.extend_from_slice(bucket);
         let bucket = BucketName { bucket_type: Bytes::from_static(LEDGER_TYPE), bucket: group.into() };
-        ObjectName { bucket, key: key.clone() }
+        ObjectName { bucket, key }
     }
 }
 
 impl Inner {
-    fn ledger_demand(&self) -> Demand {
+    pub(in crate::engine) fn ledger_demand(&self) -> Demand {
         self.demand(Level::majority(self.options.n_val_default), None)
     }
 

@@ -68,6 +68,7 @@ impl Engine {
         &self,
         name: &ObjectName,
         arrival: Arrival,
+        source: &str,
         overwrites: bool,
         receipt: &mut Receipt,
     ) -> Result<Verdict, EngineError> {
@@ -99,7 +100,14 @@ impl Engine {
             if !matches!(verdict, Verdict::Copy | Verdict::Replace) {
                 // Without a record, a later import would not know that the object was removed here.
                 let generation = imported::last_generation(&seen, None);
-                new_record = record.is_none().then(|| Record::refused(generation));
+                new_record = match &record {
+                    None => Some(Record::refused(generation)),
+                    // The same version at another address shows that the address belongs to the same cluster.
+                    Some(record) if record.last == Last::Copied(arrival.digest) && !record.is_from(source) => {
+                        Some(record.clone())
+                    }
+                    Some(_) => None,
+                };
                 return Ok(None);
             }
             let dot = inner.clock.draw()?;
@@ -115,18 +123,21 @@ impl Engine {
             inner.update(name, Vec::new(), demand, receipt, resolve).await?;
         }
         if let Some(record) = new_record {
+            let record = Record { source: Some(source.to_owned().into()), ..record };
             inner.write_entry(Topic::Object(name), Some(record.encode()), receipt).await?;
         }
         Ok(verdict)
     }
 
-    /// Removes the copy of an object that the source no longer has, if the verdict says so.
+    /// Removes the copy of an object that the source no longer has, if the verdict says so. With a `source`, an object
+    /// from any other source is kept.
     ///
     /// # Errors
     /// When the store fails.
     pub(crate) async fn import_absence(
         &self,
         name: &ObjectName,
+        source: Option<&str>,
         receipt: &mut Receipt,
     ) -> Result<Verdict, EngineError> {
         let (inner, props) = (&self.inner, self.plain_props(&name.bucket)?);
@@ -135,6 +146,10 @@ impl Engine {
         let record = inner.record(name, receipt).await?;
         let seen = inner.store.inspect(name, demand, receipt).await?.values.cells;
         let verdict = imported::verdict_on_absence(Here::of(&seen), object::exists(&seen), record.as_ref());
+        let is_from = |source| record.as_ref().is_some_and(|it| it.last == Last::Removed || it.is_from(source));
+        if matches!(verdict, Verdict::Remove | Verdict::Conflict(_)) && !source.is_none_or(is_from) {
+            return Ok(Verdict::OtherSource);
+        }
         if verdict == Verdict::Remove {
             // The record comes first. After a crash in between, the removal would pass for that of a client.
             let removed = Record::removed(imported::last_generation(&seen, record.as_ref()));
@@ -173,7 +188,10 @@ mod tests {
                 let object = RiakObject { siblings: vec![Content::default()], ..RiakObject::default() };
                 Arrival { object, vclock: Default::default(), digest: 1 }
             };
-            assert_eq!(engine.import_object(&name, arrival(), false, receipt).await.unwrap(), Verdict::Copy);
+            assert_eq!(
+                engine.import_object(&name, arrival(), "riak:8087", false, receipt).await.unwrap(),
+                Verdict::Copy
+            );
             engine.write_ledger_entry(Topic::Object(&name), None, receipt).await.unwrap();
             if key == "replaced" {
                 let (operation, updated, registers, is_continued) = Default::default();
@@ -192,7 +210,7 @@ mod tests {
             while !engine.inner.store.inspect(&name, demand, receipt).await.unwrap().values.cells.all().is_empty() {
                 tokio::task::yield_now().await;
             }
-            let verdict = engine.import_object(&name, arrival(), false, receipt).await.unwrap();
+            let verdict = engine.import_object(&name, arrival(), "riak:8087", false, receipt).await.unwrap();
             assert_eq!(verdict, Verdict::Conflict(Conflict::RemovedHere), "{key}");
         }
     }

@@ -18,6 +18,7 @@ use rustix::process::{Resource, geteuid, getrlimit};
 
 use crate::store::Disk;
 use crate::support::receipt::{FailureKind, StoreError};
+use crate::support::telemetry::health::RESUMES_BY_ITSELF;
 
 /// The interval at which work that lacks room looks at the disk.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -232,7 +233,7 @@ impl Shortages {
     pub(super) fn add(&mut self, work: Work, error: &StoreError, unwritten_bytes: u64) {
         if !self.has(work) {
             let reason = format!(
-                "{error}; {}; once that space is available, a running server resumes by itself",
+                "{error}; {}; once that space is available, a running server {RESUMES_BY_ITSELF}",
                 space_needed(unwritten_bytes)
             );
             self.0.push((work, StoreError::ReadOnly { kind: FailureKind::DiskFull, reason }));

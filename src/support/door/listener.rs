@@ -9,6 +9,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
 
 use super::accept::Accept;
 use super::caller::{Caller, Door};
+use super::clients::Clients;
 use super::proxy_protocol::ProxyProtocol;
 
 /// The number of connections that the system queues for the server (`riak-behaviour.md#connections`).
@@ -19,6 +20,7 @@ const BACKLOG: u32 = 128;
 pub struct Listener {
     door: Door,
     socket: TcpListener,
+    pub(crate) clients: Clients,
     address: SocketAddr,
     pub(crate) proxy_protocol: ProxyProtocol,
 }
@@ -43,6 +45,7 @@ impl Listener {
 pub(crate) struct BoundSocket {
     door: Door,
     socket: TcpSocket,
+    pub(crate) clients: Clients,
     pub(crate) address: SocketAddr,
     pub(crate) proxy_protocol: ProxyProtocol,
 }
@@ -75,14 +78,14 @@ impl BoundSocket {
             socket.set_reuseaddr(false)?;
         }
         let address = socket.local_addr()?;
-        Ok(Self { door, socket, address, proxy_protocol: ProxyProtocol::default() })
+        Ok(Self { door, socket, clients: Clients::default(), address, proxy_protocol: ProxyProtocol::default() })
     }
 
     pub(crate) fn listen(self) -> io::Result<Listener> {
-        let Self { door, socket, address, proxy_protocol } = self;
+        let Self { door, socket, clients, address, proxy_protocol } = self;
         // A restarted server can then bind the same port at once.
         socket.set_reuseaddr(true)?;
-        Ok(Listener { door, socket: socket.listen(BACKLOG)?, address, proxy_protocol })
+        Ok(Listener { door, socket: socket.listen(BACKLOG)?, clients, address, proxy_protocol })
     }
 }
 

@@ -6,6 +6,7 @@
 mod accept;
 mod budget;
 mod caller;
+mod clients;
 mod listener;
 mod proxy_protocol;
 mod stream;
@@ -13,6 +14,7 @@ mod stream;
 pub use accept::{Accept, Accepted, Accepting, ConnectionPermit, accept};
 pub use budget::{Budget, SMALL_BYTES_MAX, Share};
 pub use caller::{Caller, Door};
+pub(crate) use clients::Clients;
 pub(crate) use listener::BoundSocket;
 pub use listener::Listener;
 pub(crate) use proxy_protocol::ProxyProtocol;

@@ -8,6 +8,10 @@ use serde::{Deserialize, Serialize};
 /// The name of the check that fails while the server stops.
 const STOPPING: &str = "stopping";
 
+/// The end of the message of a write failure that needs no restart. `ombak status` receives only the message, possibly
+/// from another release.
+pub(crate) const RESUMES_BY_ITSELF: &str = "resumes by itself";
+
 /// Makes a check. The result is the problem, if there is one.
 pub(crate) type Look = Box<dyn Fn() -> Option<String> + Send + Sync>;
 

@@ -204,7 +204,8 @@ pub(crate) static {
     SEARCH_INCOMPLETE: Gauge, "ombak_search_incomplete_objects", ["index"], "objects that are in the search index without some of their values";
     ARCHIVE_STALE: Gauge, "ombak_archive_stale", [], "1 while a standby has not caught up, or the server is a former primary";
     ARCHIVE_STRANDED_WRITES: Gauge, "ombak_archive_stranded_writes", [], "writes in superseded histories that this primary may lack";
-    ARCHIVE_CONFLICT: Gauge, "ombak_archive_conflict", [], "1 if the database has forked, or this server writes a side branch or started empty although the archive has data";
+    ARCHIVE_CONFLICT: Gauge, "ombak_archive_conflict", [], "1 if the database has forked, or this server writes a side branch or second database, or has left its archive";
+    ARCHIVE_PRIMARY_SILENCE: Gauge, "ombak_archive_primary_silence_seconds", [], "seconds since this standby's primary last archived a write or heartbeat";
     CASSANDRA_DATACENTERS_UNREACHABLE: Gauge, "ombak_cassandra_datacenters_unreachable", [], "other datacenters that are unreachable";
     CASSANDRA_DATACENTER_LAG: Gauge, "ombak_cassandra_datacenter_lag_seconds", [], "seconds of the other datacenters' writes that this datacenter may still lack";
     CASSANDRA_DATACENTER_CONFLICT: Gauge, "ombak_cassandra_datacenter_conflict", [], "1 if servers write in another datacenter although `cassandra_datacenters` is `single`";

@@ -16,8 +16,12 @@ use crate::store::embedded::own_files;
 /// # Errors
 /// The text for the user.
 pub(crate) fn storage(settings: &Settings, url: &str) -> Result<Storage, String> {
+    storage_at(settings, url, &settings.extra.archive_s3_endpoint)
+}
+
+pub(super) fn storage_at(settings: &Settings, url: &str, endpoint: &str) -> Result<Storage, String> {
     let extra = &settings.extra;
-    let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
+    let given = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
     match ArchiveUrl::parse(url)? {
         ArchiveUrl::Directory(dir) => {
             own_files::refuse(&settings.config.data_dir, &dir).map_err(|reason| format!("{url}: {reason}"))?;
@@ -27,7 +31,7 @@ pub(crate) fn storage(settings: &Settings, url: &str) -> Result<Storage, String>
             let options = S3Options {
                 bucket,
                 prefix,
-                endpoint: given(&extra.archive_s3_endpoint),
+                endpoint: given(endpoint),
                 region: given(&extra.archive_s3_region),
                 credentials_file: named(&extra.archive_s3_credentials_file),
                 uses_instance_role: extra.archive_s3_instance_role,
@@ -42,7 +46,7 @@ pub(crate) fn storage(settings: &Settings, url: &str) -> Result<Storage, String>
 pub(in crate::admin::server) struct Archives {
     pub(super) written: Option<Storage>,
     pub(super) followed: Option<Storage>,
-    /// The host and the data directory.
+    /// The server's name and the data directory.
     pub(super) origin: String,
 }
 
@@ -54,12 +58,13 @@ impl Archives {
         };
         let (extra, data_dir) = (&settings.extra, &settings.config.data_dir);
         let data_dir = std::path::absolute(data_dir).unwrap_or(data_dir.clone());
+        let name = Some(extra.archive_server_name.clone()).filter(|name| !name.is_empty());
         Ok(Self {
             written: open("archive_url", &extra.archive_url)?,
             followed: open("standby_of_archive", &extra.standby_of_archive)?,
             origin: format!(
                 "{}:{}",
-                System::host_name().unwrap_or_default(),
+                name.or_else(System::host_name).unwrap_or_default(),
                 data_dir.components().as_path().display()
             ),
         })

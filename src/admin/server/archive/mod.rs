@@ -1,13 +1,15 @@
 //! Starts and stops the server's role as a primary or a standby of an archive.
 
 mod config;
+mod disconnect;
 mod opening;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::timeout;
 
-use self::config::{interval, map_choice, warn_if_temporary};
+use self::config::{interval, map_choice, storage_at, warn_if_temporary};
 use super::error::StartError;
 use super::restore::{CASSANDRA_WRITES_MAX, block_bytes_max, settling_time};
 use super::stores::OpenStore;
@@ -21,6 +23,7 @@ use crate::support::telemetry::task::{self, AbortOnDropHandle};
 
 pub(super) use self::config::Archives;
 pub(crate) use self::config::storage;
+pub(super) use self::disconnect::disconnect_when_replaced;
 pub(super) use self::opening::Opening;
 
 /// How long a stopping server waits for the archive to receive the last writes.
@@ -48,7 +51,18 @@ impl Running {
             };
             Shipper::new(embedded, backlog, store.fence.clone(), store.lineage.clone(), options)
         });
+        let mut left_archives = BTreeMap::new();
+        for left in store.lineage.note_archive(written.as_ref(), &extra.archive_s3_endpoint) {
+            tracing::warn!(
+                target: "ombak::server::archive",
+                url = left.url,
+                "this server no longer writes to its former archive: restore archive_url, or run `ombak archive leave`"
+            );
+            let storage = storage_at(settings, &left.url, left.endpoint.as_ref().unwrap_or(&extra.archive_s3_endpoint));
+            left_archives.insert(left.url, storage);
+        }
         let options = Options {
+            left_archives,
             interval: interval(settings),
             origin,
             preferred_history: parse_history(&extra.standby_of_history).ok(),
@@ -88,8 +102,14 @@ impl Running {
     }
 
     /// Gives the archive some time to receive the last writes.
-    pub(super) async fn finish(self) {
-        if timeout(LAST_WRITES_TIME, self.roles.stop()).await.is_err() {
+    pub(super) async fn finish(self, interrupt: impl Future<Output = ()>) {
+        let is_finished = tokio::select! {
+            biased;
+            stopped = timeout(LAST_WRITES_TIME, self.roles.stop()) => stopped.is_ok(),
+            () = interrupt => false,
+        };
+        if !is_finished {
+            self.roles.report_unarchived_writes();
             tracing::warn!(target: "ombak::server::archive", "the archive may lack the last writes until the next start");
         }
         // Otherwise the task would see the store or the runtime end, and report that as a failure.

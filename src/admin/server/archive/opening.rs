@@ -81,7 +81,11 @@ impl<'a> Opening<'a> {
                         "a standby has taken over from this server, in {successor}. Set standby_of_archive to follow it"
                     )));
                 }
-                if overview.was_primary() || (overview.has_data() && !is_standby) {
+                let is_recovery = match is_standby {
+                    true => self.retry(|| overview.should_resume(storage)).await.map_err(failed)?,
+                    false => overview.has_data(),
+                };
+                if is_recovery {
                     return self.restore(storage, Choice::Recovery(origin), Purpose::Recovery).await.map_err(failed);
                 }
             } else if !is_standby && !extra.archive_allow_empty_start {
@@ -97,7 +101,22 @@ impl<'a> Opening<'a> {
             let failed = |reason| format!("cannot become a standby of {}: {reason}", storage.url());
             return self.restore(storage, choice, Purpose::Standby).await.map_err(failed);
         }
-        let Some(overview) = self.overview(self.archives.written.as_ref()).await else { return Ok(()) };
+        self.check_empty_start().await
+    }
+
+    async fn check_empty_start(&self) -> Result<(), String> {
+        let (extra, Some(storage)) = (&self.settings.extra, &self.archives.written) else { return Ok(()) };
+        let unreachable = |error| {
+            format!(
+                "the data directory is empty, and the archive cannot be checked for this server's data: {error}. If \
+                 this is a new database, start once with archive_allow_empty_start = true"
+            )
+        };
+        let overview = match extra.archive_allow_empty_start || storage.is_missing().await {
+            true => self.overview(Some(storage)).await,
+            false => Some(self.retry(|| Overview::read(storage, &self.archives.origin)).await.map_err(unreachable)?),
+        };
+        let Some(overview) = overview else { return Ok(()) };
         if let Some(successor) = overview.promoted_successor() {
             return Err(format!(
                 "the data directory is empty, and a promotion has replaced this server: the database continues in \
@@ -211,12 +230,12 @@ impl<'a> Opening<'a> {
     }
 
     /// With `standby_of_archive`, a store that was never a standby must either have been replaced, or have been
-    /// restored in the place of the current primary.
+    /// restored in the place of the promoted standby that is the current primary.
     async fn check_former_primary(&self, store: &mut OpenStore) -> Result<(), ArchiveError> {
         let overview = self.overview(self.archives.written.as_ref()).await;
         let is_new = store.lineage.is_new_history() || !store.lineage.exists();
         match overview {
-            Some(overview) if is_new && overview.was_primary() => {
+            Some(overview) if is_new && overview.was_promoted_here() => {
                 let record = store.following.insert(Following::of_primary()).encode()?;
                 store
                     .objects()

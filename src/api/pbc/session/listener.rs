@@ -22,12 +22,11 @@ pub async fn serve(
     options: SessionOptions,
     stopping: CancellationToken,
 ) {
-    let proxy_protocol = listener.proxy_protocol.clone();
+    let (proxy_protocol, clients) = (listener.proxy_protocol.clone(), listener.clients.clone());
     let serve = |accepted: Accepted<_>| {
         let Accepted { mut stream, caller, permit } = accepted;
         let client = Client { entrance: entrance.clone(), service: service.clone(), budget: budget.clone(), options };
-        // Each connection has its own token, because the lock of a shared one would slow them down.
-        let stopping = stopping.child_token();
+        let stopping = clients.add(&stopping);
         let proxy_protocol = proxy_protocol.clone();
         async move {
             let Some(caller) = proxy_protocol.caller(&mut stream, caller, &stopping).await else { return };

@@ -6,6 +6,7 @@ use super::standing::{fork, rival_lines};
 use super::{ROUND_TRIP_TIME, SILENCE_TIME};
 use crate::backup::archive::following::Following;
 use crate::backup::archive::marks::Marks;
+use crate::backup::archive::problem::{Conflict, Obstacle};
 use crate::backup::archive::record::Place;
 use crate::backup::archive::tree::{Node, Tree};
 use crate::support::fault;
@@ -35,6 +36,8 @@ pub(in crate::backup::archive) struct Promoter {
     position: u64,
     /// When the last step was completed, or the last write arrived.
     progress_at: Duration,
+    /// When the last step was completed.
+    stepped_at: Duration,
 }
 
 #[derive(Clone, Copy)]
@@ -56,7 +59,7 @@ pub(in crate::backup::archive) enum Step {
     Finish(Place, Handover),
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(in crate::backup::archive) enum Handover {
     Confirmed,
     CleanStop,
@@ -70,7 +73,9 @@ pub(in crate::backup::archive) enum Refusal {
     #[error("another standby was promoted, and continues in {0}")]
     Rival(String),
     #[error("{0}")]
-    Fork(String),
+    Fork(Conflict),
+    #[error("{}", Obstacle::PrimaryLeft)]
+    PrimaryLeft,
     #[error(
         "the primary does not respond and did not stop cleanly, so it may have writes that are not in the archive. \
          Start it or restore its access to the archive, and run the command again. If the primary is lost for good, \
@@ -83,7 +88,15 @@ pub(in crate::backup::archive) enum Refusal {
 
 impl Promoter {
     pub(crate) fn new(mode: PromotionMode, ordered_in: u64, archive_interval: Duration) -> Self {
-        Self { mode, ordered_in, archive_interval, phase: Phase::Starting, position: 0, progress_at: Duration::ZERO }
+        Self {
+            mode,
+            ordered_in,
+            archive_interval,
+            phase: Phase::Starting,
+            position: 0,
+            progress_at: Duration::ZERO,
+            stepped_at: Duration::ZERO,
+        }
     }
 
     /// `read_at` is the time at which the caller began to read the tree.
@@ -103,6 +116,9 @@ impl Promoter {
         let has_stopped = folder.marks.stopped_at() == Some(self.position);
         let wait_or = |refusal| if waited < STALL_TIME { Ok(Step::Wait) } else { Err(refusal) };
 
+        if node.has_unarchived_primary() {
+            return Err(Refusal::PrimaryLeft);
+        }
         if folder.claim.is_none() {
             // A primary that was moved under 0.3.0 writes another line, and this promotion would not stop it.
             let may_have_moved =
@@ -120,10 +136,11 @@ impl Promoter {
             }
             return Ok(Step::Claim(node.place().next_term()));
         }
+        let claimed_at = if fault::is_planted("writes-delay-fencing") { self.progress_at } else { self.stepped_at };
         match self.phase {
             Phase::Fenced => {}
             // The last of several concurrent claims overwrites the others, so wait for them to arrive.
-            _ if !has_exclusive_create && waited < ROUND_TRIP_TIME => return Ok(Step::Wait),
+            _ if !has_exclusive_create && read_at < claimed_at + ROUND_TRIP_TIME => return Ok(Step::Wait),
             _ => return Ok(Step::Fence),
         }
 
@@ -172,7 +189,7 @@ impl Promoter {
             Step::Fence => Phase::Fenced,
             Step::Wait | Step::Finish(..) => return,
         };
-        self.progress_at = now;
+        (self.progress_at, self.stepped_at) = (now, now);
     }
 
     /// Whether to try again after the archive has failed, or has turned out to have a gap.

@@ -3,13 +3,14 @@
 use super::standing::fork;
 use crate::backup::archive::following::Following;
 use crate::backup::archive::names::Point;
+use crate::backup::archive::problem::Obstacle;
 use crate::backup::archive::tree::{Node, Tree};
 
 pub(in crate::backup::archive) struct Route {
     /// The standby's own history comes first. Empty while the standby must not apply anything.
     pub(crate) stages: Vec<Stage>,
     /// Why these stages do not lead to the current history.
-    pub(crate) obstacle: Option<String>,
+    pub(crate) obstacle: Option<Obstacle>,
 }
 
 pub(in crate::backup::archive) struct Stage {
@@ -43,14 +44,13 @@ impl Route {
         let own = standby.history;
         let is_heir = |it: &&Node| it.place().side_of.is_none() && it.record.parent.is_some_and(|it| it.history == own);
         let Some(line) = tree.node(own).or_else(|| tree.nodes().find(is_heir)).map(|it| line_of(tree, it)) else {
-            return Self::pause(format!("the archive does not contain history {own:016x}: check the URL"));
+            return Self::pause(Obstacle::NoHistory(own));
         };
-        let (current, fork) = (tree.current(line), fork(tree, line));
+        let (current, fork) = (tree.current(line), fork(tree, line).map(Obstacle::Conflict));
         let named = |id| current.iter().copied().find(|node| Some(node.id) == id);
         let only = current.first().copied().filter(|_| fork.is_none());
         let Some(tip) = only.or_else(|| named(preferred)).or_else(|| named(Some(own))) else {
-            let none = "all primaries have been replaced: run `ombak promote --force` on one of them";
-            return Self::pause(fork.unwrap_or(none.to_owned()));
+            return Self::pause(fork.unwrap_or(Obstacle::NoPrimary));
         };
         if [own, standby.standby].contains(&tip.id) {
             return Self::stay(tree, own, fork);
@@ -58,15 +58,13 @@ impl Route {
         let target = tree.last_archived(tip);
         if target.id == own {
             // Writes that arrive from now on may be beyond the branch point, which is not known yet.
-            let event =
-                if tip.record.reason.is_promotion() { "another standby was promoted" } else { "the primary moved" };
-            return Self::pause(format!("{event}, but {tip} is not being written to this archive yet"));
+            return Self::pause(match tip.record.reason.is_promotion() {
+                true => Obstacle::PromotionNotArchived(tip.to_string()),
+                false => Obstacle::MoveNotArchived(tip.to_string()),
+            });
         }
         if target.folder.record.is_none() && target.record.reason.is_promotion() {
-            return Self::pause(format!(
-                "another standby was promoted, but {target} has no record of its branch point. If its server runs \
-                 release 0.3.0, upgrade that server so that this standby can follow it"
-            ));
+            return Self::pause(Obstacle::NoBranchPoint(target.to_string()));
         }
         let (mut stages, mut until) = (Vec::new(), u64::MAX);
         for node in tree.ancestry(target) {
@@ -85,19 +83,14 @@ impl Route {
     /// The route of a standby that has data which the current history may lack.
     pub(crate) fn diverged(tree: &Tree, own: u64, current: u64) -> Self {
         let current = tree.node(current).map(Node::to_string).unwrap_or_default();
-        let obstacle = format!(
-            "this standby may have data that the current {current} lacks, so it does not follow that history. Compare \
-             the two servers. Then either export what is missing and empty this standby's store, or make this server \
-             the primary with `ombak promote --force`"
-        );
-        Self::stay(tree, own, Some(obstacle))
+        Self::stay(tree, own, Some(Obstacle::Diverged(current)))
     }
 
-    pub(crate) fn stay(tree: &Tree, own: u64, obstacle: Option<String>) -> Self {
+    pub(crate) fn stay(tree: &Tree, own: u64, obstacle: Option<Obstacle>) -> Self {
         Self { stages: vec![Stage::new(tree, own, u64::MAX)], obstacle }
     }
 
-    fn pause(obstacle: String) -> Self {
+    fn pause(obstacle: Obstacle) -> Self {
         Self { stages: Vec::new(), obstacle: Some(obstacle) }
     }
 

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use crate::backup::archive::history::Promotion;
-use crate::backup::archive::record::Reason;
+use crate::backup::archive::problem::{Conflict, Obstacle};
+use crate::backup::archive::record::{Place, Reason};
 use crate::backup::archive::time::Moment;
 use crate::backup::archive::tree::{Node, Tree};
 use crate::support::fault;
@@ -37,73 +38,61 @@ pub(in crate::backup::archive) fn needed_from(
     age_max: Duration,
 ) -> Option<u64> {
     let is_alive = |node: &&Node| node.place().side_of.is_none() || now.since(node.record.began) < age_max;
-    let branches =
-        tree.nodes().filter(is_alive).filter(|it| it.folder.bases.is_empty()).flat_map(|it| it.record.parent);
+    let branches = tree
+        .nodes()
+        .filter(is_alive)
+        .filter(|it| it.folder.bases.is_empty() && !it.is_pruned())
+        .flat_map(|it| it.record.parent);
     branches.filter(|branch| branch.history == history).map(|branch| branch.point.position).min()
 }
 
-/// Describes the fork of a line, if it has one.
-pub(in crate::backup::archive) fn fork(tree: &Tree, line: u64) -> Option<String> {
-    let current: Vec<_> = tree.current(line).into_iter().map(Node::to_string).collect();
-    (current.len() > 1).then(|| {
-        format!(
-            "the database has forked, and several servers may be accepting writes: {}. Run `ombak promote --force` on \
-             the server whose data you want to keep",
-            current.join(" and ")
-        )
-    })
+fn listed(nodes: &[&Node]) -> String {
+    nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ")
 }
 
-/// Describes the other lines that may be serving the same database, if there are any.
-pub(in crate::backup::archive) fn rival_lines(tree: &Tree, own: &Node) -> Option<String> {
-    let rivals: Vec<_> = tree.rivals(own).into_iter().map(Node::to_string).collect();
-    (!rivals.is_empty()).then(|| {
-        format!(
-            "the archive has several current histories: {own} and {}. If one is a separate database, run `ombak archive \
-             dismiss --history ID` with its ID. Otherwise, run `ombak promote --force` on the primary whose data you \
-             want to keep, which stops the others",
-            rivals.join(" and ")
-        )
-    })
+pub(in crate::backup::archive) fn fork(tree: &Tree, line: u64) -> Option<Conflict> {
+    let current = tree.current(line);
+    (current.len() > 1).then(|| Conflict::Fork(listed(&current)))
 }
 
-/// Describes a promotion that has claimed a history, but has not fenced its primary.
-fn unfinished_promotion(tree: &Tree, own: &Node) -> Option<String> {
-    let successor = tree.top(own.place().line).filter(|top| top.place().rank.term > own.place().rank.term)?;
-    Some(format!(
-        "a standby has begun {successor}, and other standbys no longer follow this server. If that promotion was \
-         interrupted, run `ombak promote` on that standby again, or `ombak promote --force` here"
-    ))
+/// The conflict with other lines that may be serving the same database.
+pub(in crate::backup::archive) fn rival_lines(tree: &Tree, own: &Node) -> Option<Conflict> {
+    let rivals = tree.rivals(own);
+    (!rivals.is_empty()).then(|| Conflict::RivalLines(format!("{own} and {}", listed(&rivals))))
 }
 
-/// Why a primary may not be serving the data that its operator expects.
-pub(in crate::backup::archive) fn conflict(tree: &Tree, own: &Node, allows_empty_start: bool) -> Option<String> {
-    let Node { id, record, folder, .. } = own;
-    let dismissal = format!("If that is intended, run `ombak archive dismiss --history {id:016x}`");
-    let other = tree.candidates().into_iter().find(|other| other.place().line != record.place.line);
-    match (fork(tree, record.place.line).or_else(|| unfinished_promotion(tree, own)), other) {
-        (rivalry @ Some(_), _) => rivalry,
-        _ if folder.marks.dismissed.is_some() => None,
-        _ if record.reason == Reason::Empty && allows_empty_start && record.place.side_of.is_none() => None,
-        (_, Some(other)) if record.reason == Reason::Empty && !allows_empty_start => Some(format!(
-            "this server started with an empty store, although the archive has data in {other}. To serve that data, \
-             restore it into an empty directory with `--history {:016x}`. To keep this separate database, run `ombak \
-             archive dismiss --history {id:016x}`",
-            other.id
-        )),
-        (_, Some(other)) if record.place.side_of.is_some() => Some(format!(
-            "this server writes a side branch: standbys and restores follow {other} instead. {dismissal}. To replace \
-             that primary with this server, run `ombak promote --force`"
-        )),
+pub(in crate::backup::archive) fn conflict(tree: &Tree, own: &Node, allows_empty_start: bool) -> Option<Conflict> {
+    let promoted = tree.top(own.place().line).filter(|top| top.place().rank.term > own.place().rank.term);
+    fork(tree, own.place().line)
+        .or_else(|| Some(Conflict::UnfinishedPromotion(promoted?.to_string())))
+        .or_else(|| conflict_with_other_line(tree, own, allows_empty_start))
+}
+
+fn conflict_with_other_line(tree: &Tree, own: &Node, allows_empty_start: bool) -> Option<Conflict> {
+    let (own_id, is_empty, is_side) = (own.id, own.record.reason == Reason::Empty, own.place().side_of.is_some());
+    match tree.candidates().into_iter().find(|other| other.place().line != own.place().line) {
+        _ if own.folder.marks.dismissed.is_some() || (is_empty && allows_empty_start && !is_side) => None,
+        Some(other) if is_empty && !allows_empty_start => {
+            Some(Conflict::EmptyStart { own_id, other_id: other.id, other: other.to_string() })
+        }
+        Some(other) if is_side => Some(Conflict::SideBranch { own_id, other: other.to_string() }),
         _ => replaceable(tree, own)
-            .map(|other| {
-                format!(
-                    "this server writes a separate database beside {other}, whose primary is silent. {dismissal}. To \
-                 replace that primary with this server, run `ombak promote --force`"
-                )
-            })
+            .map(|other| Conflict::SeparateDatabase { own_id, other: other.to_string() })
             .or_else(|| rival_lines(tree, own)),
     }
+}
+
+/// Whether load balancers must avoid a primary that no promotion has stopped. Within a term, only the latest directory
+/// gets clients. Among several lines, only the oldest does.
+pub(in crate::backup::archive) fn is_outranked(tree: &Tree, own: &Node, allows_empty_start: bool) -> bool {
+    let Place { line, rank, .. } = own.place();
+    let mut peers = tree.members(line).filter(|it| it.id != own.id && it.place().rank.term == rank.term);
+    let line_start = |node: &Node| tree.members(node.place().line).map(|it| (it.record.began, it.id)).min();
+    let is_newcomer = match conflict_with_other_line(tree, own, allows_empty_start) {
+        Some(Conflict::RivalLines(_)) => tree.rivals(own).into_iter().any(|rival| line_start(rival) < line_start(own)),
+        conflict => conflict.is_some(),
+    };
+    (is_newcomer || peers.any(|peer| peer.place().rank >= rank)) && !fault::is_planted("writez-ignores-conflicts")
 }
 
 /// The silent primary that a store of unknown source, such as a dump or a checkpoint, may be meant to replace.
@@ -112,17 +101,12 @@ pub(in crate::backup::archive) fn replaceable<'a>(tree: &'a Tree, own: &Node) ->
 }
 
 /// Why a standby that has applied all of a current history may still be out of date.
-pub(in crate::backup::archive) fn doubt(tree: &Tree, followed: u64) -> Option<String> {
-    if let Some(ended) = tree.node(followed).filter(|node| node.folder.promotion.is_some()) {
-        return Some(format!(
-            "the primary of {ended} was replaced, and no history continues it. This standby may have data that the \
-             current primary lacks: export what you need, and then empty its store"
-        ));
+pub(in crate::backup::archive) fn doubt(tree: &Tree, followed: u64) -> Option<Obstacle> {
+    let own = tree.node(followed)?;
+    match tree.nodes().find(|node| tree.challenged_by(node).is_some_and(|it| it.id == followed)) {
+        _ if own.folder.promotion.is_some() => Some(Obstacle::NotContinued(own.to_string())),
+        _ if own.has_unarchived_primary() => Some(Obstacle::PrimaryLeft),
+        Some(challenger) => Some(Obstacle::Challenged(challenger.to_string())),
+        None => rival_lines(tree, own).map(Obstacle::Conflict),
     }
-    let challenger = tree.nodes().find(|node| tree.challenged_by(node).is_some_and(|it| it.id == followed));
-    let Some(challenger) = challenger else { return rival_lines(tree, tree.node(followed)?) };
-    Some(format!(
-        "the primary is silent, and another server has begun {challenger}, which may lack data that this standby has. \
-         Start the primary, or run `ombak promote` here"
-    ))
 }

@@ -3,6 +3,7 @@
 //! The code here exchanges files with the archive and carries out what `decide` returns. It reaches the server's own
 //! store only through [`Local`], so that a simulator can run it.
 
+mod departure;
 mod primary;
 mod promote;
 mod register;
@@ -47,6 +48,7 @@ pub(super) async fn run(
         biased;
         never = roles => never,
         never = probe(server) => never,
+        never = departure::run(server) => never,
     }
 }
 

@@ -2,11 +2,10 @@
 
 use std::convert::Infallible;
 use std::future::pending;
-use std::pin::pin;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::register::register;
@@ -15,13 +14,14 @@ use super::standby::rejoining_route;
 use super::watch::{Watch, replace_rivals};
 use crate::backup::archive::decide::SILENCE_TIME;
 use crate::backup::archive::decide::promotion::PromotionMode;
-use crate::backup::archive::decide::standing::{replaceable, replacement};
+use crate::backup::archive::decide::standing::{is_outranked, replaceable, replacement};
 use crate::backup::archive::error::{ArchiveError, Job};
 use crate::backup::archive::following::Following;
 use crate::backup::archive::history::{ENDED, ENDING, End, Ending, History, PROMOTED, Promotion, RECORD};
 use crate::backup::archive::lineage::Lineage;
-use crate::backup::archive::marks::{MARKS, Mark, Marks};
+use crate::backup::archive::marks::{Heartbeat, Mark};
 use crate::backup::archive::names::Point;
+use crate::backup::archive::problem::Obstacle;
 use crate::backup::archive::record::{Reason, Source};
 use crate::backup::archive::tree::{Node, Tree, TreeReader};
 use crate::backup::archive::write_count::WriteCounter;
@@ -30,6 +30,7 @@ use crate::support::receipt::Cause;
 
 /// A request for the promotion marker begins in every interval, even while this many earlier ones hang.
 const CONCURRENT_POLLS_MAX: usize = 4;
+const POLLS_PER_HEARTBEAT: u32 = 60;
 
 /// The primary of one history. Its jobs run concurrently, so that none waits for another's request.
 struct Primary<'a, L> {
@@ -40,7 +41,6 @@ struct Primary<'a, L> {
     /// The store's record from its time as a standby.
     former: Option<&'a Following>,
     state: watch::Sender<State>,
-    survey_now: Notify,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -66,12 +66,13 @@ pub(super) async fn run(
     while let Some((storage, lineage)) = server.written.clone().zip(server.local.lineage()) {
         let state = watch::Sender::new(State { promotion: lineage.promotion, ..State::default() });
         let history = History::new(storage, lineage.history);
-        let primary = Primary { server, history, lineage, former, state, survey_now: Notify::new() };
+        let primary = Primary { server, history, lineage, former, state };
         tokio::select! {
             biased;
             never = primary.poll_promotion() => match never {},
             never = primary.hand_over() => match never {},
             never = primary.answer_pings() => match never {},
+            never = primary.write_heartbeats() => match never {},
             following = primary.survey() => return following,
             // These two return after they have begun a new history.
             () = primary.obey(orders) => {}
@@ -164,7 +165,7 @@ impl<L: Local> Primary<'_, L> {
             sleep(self.server.poll_interval()).await;
         }
         self.server.local.note_result(Job::Handover, None);
-        self.survey_now.notify_one();
+        self.server.request_survey();
         pending().await
     }
 
@@ -185,9 +186,22 @@ impl<L: Local> Primary<'_, L> {
                 && self.history.mark(Mark::Pong(number)).await.is_ok()
             {
                 self.state.send_modify(|state| state.pongs = state.pongs.max(Some(number)));
-                self.survey_now.notify_one();
+                self.server.request_survey();
             }
             sleep(self.server.poll_interval()).await;
+        }
+    }
+
+    async fn write_heartbeats(&self) -> Infallible {
+        let (pause, mut number) = (POLLS_PER_HEARTBEAT * self.server.poll_interval(), 0);
+        loop {
+            let start = self.wait_for(|it| it.start.filter(|_| it.promotion.is_none() && !it.is_stopping)).await;
+            number += 1;
+            let heartbeat =
+                Heartbeat { start, number, time: self.server.local.now(), interval_ms: pause.as_millis() as u64 };
+            // Standbys report missing heartbeats.
+            let written = self.history.mark(Mark::Alive(heartbeat)).await;
+            sleep(if written.is_ok() { pause } else { self.server.survey_interval() }).await;
         }
     }
 
@@ -200,6 +214,7 @@ impl<L: Local> Primary<'_, L> {
             drop(self.server.change_lineage(|it| it.source.iter_mut().for_each(|source| source.began = began)));
         }
         loop {
+            let requests = self.server.status.borrow().survey_requests;
             let surveyed = self.survey_once(&mut watch, &mut counter).await;
             self.server.local.note_result(Job::Survey, surveyed.as_ref().err());
             if surveyed.is_err() && !self.server.status.borrow().has_checked {
@@ -214,7 +229,7 @@ impl<L: Local> Primary<'_, L> {
                 Err(_) => self.server.poll_interval(),
             };
             self.server.status.send_modify(|status| status.has_checked = true);
-            drop(timeout(pause, pin!(self.survey_now.notified())).await);
+            self.server.wait_for_survey(pause, requests).await;
         }
     }
 
@@ -232,10 +247,17 @@ impl<L: Local> Primary<'_, L> {
             watch.report_stranded(Default::default());
             return self.rejoin(&tree, counter).await;
         }
+        let is_outranked = is_outranked(&tree, own, self.server.options.allows_empty_start);
+        if self.server.local.lineage().is_some_and(|lineage| lineage.is_outranked != is_outranked) {
+            // The saved value matters only after a restart during an outage.
+            drop(self.server.change_lineage(|lineage| lineage.is_outranked = is_outranked));
+        }
         let State { start, is_stopping, .. } = self.state();
         let marks = own.folder.marks;
-        // A later clean stop was that of a disk snapshot of this directory.
-        if !is_stopping && (start.is_none_or(|start| start > marks.starts) || marks.stopped_at().is_some()) {
+        // A later clean stop was that of a disk snapshot of this directory. A server also seems to have left if it
+        // now reaches the same archive through another URL.
+        let seems_absent = marks.stopped_at().is_some() || marks.has_left();
+        if !is_stopping && (start.is_none_or(|start| start > marks.starts) || seems_absent) {
             self.announce(own).await?;
         }
         self.server.status.send_modify(|status| status.is_verified = true);
@@ -287,7 +309,7 @@ impl<L: Local> Primary<'_, L> {
         self.state.send_modify(|state| state.start = Some(start));
         // The mark may have revealed a fork.
         if own.folder.claim.is_some() {
-            self.survey_now.notify_one();
+            self.server.request_survey();
         }
         Ok(())
     }
@@ -296,7 +318,7 @@ impl<L: Local> Primary<'_, L> {
     async fn withdraw_clean_stop(&self) -> Result<(), ArchiveError> {
         let moved_from = self.lineage.source.and_then(|source| source.continues);
         let history = self.history.sibling(moved_from.unwrap_or(self.history.id));
-        let marks = Marks::of(&history.list(MARKS, None, |key, _| Mark::parse(key)).await?);
+        let marks = history.marks().await?;
         match (marks.stopped_at().filter(|_| self.state().promotion.is_none()), moved_from) {
             (None, _) => Ok(()),
             (Some(_), None) => history.mark_start(marks, &self.server.options.origin).await.map(drop),
@@ -316,10 +338,9 @@ impl<L: Local> Primary<'_, L> {
         let route =
             rejoining_route(self.history.storage(), tree, &mut following, options.preferred_history, counter).await?;
         if route.stages.len() < 2 {
-            let advice = "this server may have writes that the new primary lacks, so it does not become a standby. \
-                          Recover any stranded writes that `ombak status` reports on the new primary, and only then \
-                          empty this server's data directory";
-            self.server.status.send_modify(|status| status.obstacle = route.stages.first().map(|_| advice.to_owned()));
+            self.server
+                .status
+                .send_modify(|status| status.obstacle = route.stages.first().map(|_| Obstacle::HasStrandedWrites));
             return Ok(None);
         }
         self.state.send_modify(|state| state.is_rejoining = true);
@@ -392,7 +413,7 @@ impl<L: Local> Primary<'_, L> {
         let is_unopposed = own.is_none_or(|own| tree.current(own.line).iter().all(|it| it.id == self.history.id));
         if !is_replaced && main_line.is_none() && is_unopposed {
             let replaced = replace_rivals(self.server, &self.history, &tree).await?;
-            self.survey_now.notify_one();
+            self.server.request_survey();
             return replaced.map_or_else(|| Promoted::needless(self.former.is_some()), Ok);
         }
         let place = own
@@ -403,12 +424,12 @@ impl<L: Local> Primary<'_, L> {
         let saved = self.server.change_lineage(|lineage| {
             lineage.branch(id, reason);
             lineage.source = lineage.source.map(|source| Source { reason, began, place, ..source });
-            lineage.promotion = None;
+            (lineage.promotion, lineage.is_outranked) = (None, false);
         });
         saved.inspect_err(|_| drop(self.server.local.update_lineage(|lineage| *lineage = before)))?;
         self.server.begin_role(None);
         self.server.local.fence().open();
         let warning = "this server may lack writes of the other primary. `ombak status` reports any as stranded";
-        Ok(Promoted { text: "This server is now the primary".to_owned(), warning: Some(warning.to_owned()) })
+        Ok(Promoted::by_force("This server is now the primary", warning.to_owned()))
     }
 }

@@ -67,7 +67,7 @@ async fn promote(
         }
     };
     let time = standby.following.at.time;
-    let (extent, doubt) = match handover {
+    let (extent, doubt) = match &handover {
         Ok(Handover::Confirmed) => ("all writes that the former primary acknowledged".to_owned(), None),
         Ok(Handover::CleanStop) => {
             ("all writes that the former primary acknowledged before its clean stop".to_owned(), None)
@@ -89,7 +89,11 @@ async fn promote(
     let loss = "Any later write of the former primary is lost. If such writes reach the archive, `ombak status` \
                 reports them as stranded";
     let warning = doubt.map(|doubt| format!("{doubt}. {loss}"));
-    Ok(Promoted { text: format!("This server is now the primary. It has {extent}"), warning })
+    Ok(Promoted {
+        text: format!("This server is now the primary. It has {extent}"),
+        warning,
+        handover: Some(handover.unwrap_or(Handover::NoResponse)),
+    })
 }
 
 /// Whether a promotion has replaced the primary of a history.

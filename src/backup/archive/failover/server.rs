@@ -5,15 +5,17 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::{oneshot, watch};
+use tokio::time::timeout;
 
 use crate::backup::archive::decide::POLL_INTERVAL_MAX;
-use crate::backup::archive::decide::promotion::PromotionMode;
+use crate::backup::archive::decide::promotion::{Handover, PromotionMode};
 use crate::backup::archive::error::{ArchiveError, Job};
 use crate::backup::archive::following::Following;
 use crate::backup::archive::history::History;
-use crate::backup::archive::lineage::Lineage;
+use crate::backup::archive::lineage::{Departure, Lineage};
 use crate::backup::archive::names::Point;
 use crate::backup::archive::plan::Leg;
+use crate::backup::archive::problem::{Conflict, LeftArchive, Obstacle};
 use crate::backup::archive::storage::Storage;
 use crate::backup::archive::time::Moment;
 use crate::backup::archive::write_count::Stranded;
@@ -74,13 +76,15 @@ pub(in crate::backup::archive) struct Server<L> {
 #[derive(Clone)]
 pub(crate) struct Options {
     pub(crate) interval: Duration,
-    /// The host and the data directory.
+    /// The server's name and the data directory.
     pub(crate) origin: String,
     /// The history that a standby follows at a fork.
     pub(crate) preferred_history: Option<u64>,
     pub(crate) allows_empty_start: bool,
     /// Whether a standby leaves out the Atomix maps.
     pub(crate) is_partial_standby: bool,
+    /// The archives that the server has left, by URL, or why they cannot be used.
+    pub(crate) left_archives: BTreeMap<String, std::result::Result<Storage, String>>,
 }
 
 #[derive(Clone, Default)]
@@ -96,12 +100,22 @@ pub(in crate::backup::archive) struct Status {
     pub(crate) applied: Moment,
     /// When a standby last had every archived write.
     pub(crate) complete_at: Moment,
-    /// Why a standby is not following, or a former primary is not becoming a standby.
-    pub(crate) obstacle: Option<String>,
-    /// Why a primary may not be serving the data that its operator expects.
-    pub(crate) conflict: Option<String>,
+    /// A standby's latest evidence that its primary runs. A primary of 0.4.0 or earlier writes no heartbeats.
+    pub(crate) sign_of_life: Option<SignOfLife>,
+    pub(crate) obstacle: Option<Obstacle>,
+    pub(crate) conflict: Option<Conflict>,
+    pub(crate) left_archives: BTreeMap<String, LeftArchive>,
+    /// Incrementing this makes a primary read the tree of histories now.
+    pub(super) survey_requests: u64,
     /// The writes in each superseded history that a primary may lack.
     pub(crate) stranded: BTreeMap<u64, Stranded>,
+}
+
+#[derive(Clone, Copy)]
+pub(in crate::backup::archive) struct SignOfLife {
+    pub(crate) time: Moment,
+    /// If there is no further sign by this time, the primary is reported as silent.
+    pub(crate) deadline: Moment,
 }
 
 pub(in crate::backup::archive) enum Order {
@@ -117,13 +131,20 @@ pub(crate) struct Promoted {
     pub(crate) text: String,
     /// Why the server may lack acknowledged writes.
     pub(crate) warning: Option<String>,
+    /// `None` if the server was the primary already.
+    #[serde(skip)]
+    pub(in crate::backup::archive) handover: Option<Handover>,
 }
 
 impl Promoted {
+    pub(super) fn by_force(text: &str, warning: String) -> Self {
+        Self { text: text.to_owned(), warning: Some(warning), handover: Some(Handover::NoResponse) }
+    }
+
     /// The response of a server that is already a primary.
     pub(crate) fn needless(was_standby: bool) -> Result<Self> {
         match was_standby {
-            true => Ok(Self { text: "This server was promoted already".to_owned(), warning: None }),
+            true => Ok(Self { text: "This server was promoted already".to_owned(), warning: None, handover: None }),
             false => Err(ArchiveError::Refused(
                 "this server is not a standby: run the command on the server that has standby_of_archive".to_owned(),
             )),
@@ -150,8 +171,15 @@ impl<L: Local> Server<L> {
     pub(crate) fn begin_role(&self, following: Option<&Following>) {
         let (followed, applied) = (following.map(|it| it.history), following.map(|it| it.at.time).unwrap_or_default());
         self.status.send_modify(|status| {
-            let lacks_exclusive_create = status.lacks_exclusive_create;
-            *status = Status { lacks_exclusive_create, followed, applied, complete_at: applied, ..Status::default() };
+            let Status { lacks_exclusive_create, left_archives, .. } = std::mem::take(status);
+            *status = Status {
+                lacks_exclusive_create,
+                left_archives,
+                followed,
+                applied,
+                complete_at: applied,
+                ..Status::default()
+            };
         });
     }
 
@@ -159,7 +187,35 @@ impl<L: Local> Server<L> {
         drop(self.status.subscribe().wait_for(condition).await);
     }
 
-    pub(super) fn change_lineage(&self, change: impl FnOnce(&mut Lineage)) -> Result<()> {
+    pub(crate) fn request_survey(&self) {
+        self.status.send_modify(|status| status.survey_requests += 1);
+    }
+
+    /// Waits for the time to pass, or for a request beyond the `handled` ones.
+    pub(super) async fn wait_for_survey(&self, time: Duration, handled: u64) {
+        drop(timeout(time, self.wait_for(|status| status.survey_requests != handled)).await);
+    }
+
+    /// The archives that the server has left without the operator's confirmation.
+    pub(crate) fn departures(&self) -> Vec<Departure> {
+        self.local.lineage().map(Lineage::unconfirmed_departures).unwrap_or_default()
+    }
+
+    /// Whether the server accepts writes, and knows of no other primary that clients should use instead.
+    pub(crate) fn is_current_primary(&self) -> bool {
+        let (is_outranked, departures) = (self.local.lineage().is_some_and(|it| it.is_outranked), self.departures());
+        let status = self.status.borrow();
+        let is_replaced = matches!(status.conflict, Some(Conflict::LaterPromotion { .. }))
+            || departures.iter().any(|it| status.left_archives.get(&it.url) == Some(&LeftArchive::HasNewPrimary));
+        self.local.fence().cause().is_none() && !is_outranked && !is_replaced
+    }
+
+    /// Whether a primary has tried to reach its archive, and each archive that it has left.
+    pub(crate) fn has_announced(&self, status: &Status) -> bool {
+        (status.has_checked || self.written.is_none()) && status.left_archives.len() == self.options.left_archives.len()
+    }
+
+    pub(crate) fn change_lineage(&self, change: impl FnOnce(&mut Lineage)) -> Result<()> {
         self.local.update_lineage(|lineage| lineage.as_mut().map_or((), change))
     }
 }

@@ -1,17 +1,22 @@
 //! The role of a standby: it applies the log of the current history, across gaps and failovers.
 
+use std::time::Duration;
+
 use tokio::time::Instant;
 
-use super::server::{Local, Server};
+use super::server::{Local, Server, SignOfLife};
 use crate::backup::archive::base::interruption;
 use crate::backup::archive::chain::{Chain, Clones, Interruption};
+use crate::backup::archive::decide::SILENCE_TIME;
 use crate::backup::archive::decide::route::{Route, Stage, line_of};
 use crate::backup::archive::decide::standing::doubt;
 use crate::backup::archive::error::ArchiveError;
 use crate::backup::archive::following::Following;
 use crate::backup::archive::history::{History, PROMOTED, SUCCESSOR};
+use crate::backup::archive::marks::{Mark, Marks};
 use crate::backup::archive::names::Point;
 use crate::backup::archive::plan::{Leg, Limit};
+use crate::backup::archive::problem::Obstacle;
 use crate::backup::archive::record::Reason;
 use crate::backup::archive::storage::Storage;
 use crate::backup::archive::time::Moment;
@@ -19,6 +24,9 @@ use crate::backup::archive::tree::{Node, Tree, TreeReader};
 use crate::backup::archive::write_count::WriteCounter;
 use crate::support::fault;
 use crate::support::receipt::Cause;
+
+/// A primary is reported as silent when this many heartbeats are missing.
+const MISSED_HEARTBEATS_MAX: u64 = 3;
 
 pub(super) struct Standby<'a, L> {
     pub(super) server: &'a Server<L>,
@@ -30,6 +38,8 @@ pub(super) struct Standby<'a, L> {
     survey_at: Instant,
     clones: Clones,
     counter: WriteCounter,
+    /// The followed history, its marks and the standby's position in the last round.
+    last_seen: Option<(u64, Marks, u64)>,
 }
 
 /// How an attempt to apply one history has ended.
@@ -47,7 +57,7 @@ impl<'a, L: Local> Standby<'a, L> {
         drop(server.local.update_lineage(|lineage| *lineage = None));
         server.begin_role(Some(&following));
         let (reader, (tree, clones, counter)) = (TreeReader::new(storage), Default::default());
-        Self { server, storage, following, tree, reader, survey_at: Instant::now(), clones, counter }
+        Self { server, storage, following, tree, reader, survey_at: Instant::now(), clones, counter, last_seen: None }
     }
 
     pub(super) fn history(&self) -> History {
@@ -69,15 +79,15 @@ impl<'a, L: Local> Standby<'a, L> {
         }
         .await
         {
-            Ok(()) if self.has_begun_promotion() => {
-                Some("the promotion of this standby did not finish: run `ombak promote` again".to_owned())
-            }
+            Ok(()) if self.has_begun_promotion() => Some(Obstacle::UnfinishedPromotion),
             Ok(()) => doubt(&self.tree, self.following.history),
-            Err(error) => Some(error.to_string()),
+            Err(ArchiveError::Obstacle(obstacle)) => Some(obstacle),
+            Err(error) => Some(Obstacle::Failure(error.to_string())),
         };
         if obstacle.is_some() {
             self.survey_at = began;
         }
+        self.watch_primary().await;
         self.report(obstacle);
         // A busy primary uploads once per interval, so the next round aims to follow its next segment closely.
         let (interval, age) = (self.server.options.interval, self.server.local.now().since(self.following.at.time));
@@ -88,10 +98,40 @@ impl<'a, L: Local> Standby<'a, L> {
         }
     }
 
-    fn report(&self, obstacle: Option<String>) {
+    /// Publishes the primary's latest sign of life. Once the standby has caught up, it dates each new sign with its own
+    /// clock, so that the primary's clock does not matter.
+    async fn watch_primary(&mut self) {
+        let (Some(node), at) = (self.tree.node(self.following.history), self.following.at) else { return };
+        let (marks, now) = (node.folder.marks, self.server.local.now());
+        let Some(heartbeat) = marks.heartbeat else {
+            return self.server.status.send_modify(|status| status.sign_of_life = None);
+        };
+        let allowance = Duration::from_millis(heartbeat.interval_ms.saturating_mul(MISSED_HEARTBEATS_MAX))
+            + self.server.survey_interval()
+            + self.server.options.interval;
+        let sign = match self.last_seen.replace((node.id, marks, at.position)).filter(|(id, ..)| *id == node.id) {
+            Some((_, earlier, position)) => {
+                if position == at.position && earlier.heartbeat == marks.heartbeat && !marks.show_life_since(earlier) {
+                    return;
+                }
+                SignOfLife { time: now, deadline: now.plus(allowance) }
+            }
+            None => {
+                let time = heartbeat.time.max(at.time).min(now);
+                // This server may be that primary after the loss of its data, so it asks instead of waiting for minutes.
+                let has_asked = node.record.origin == self.server.options.origin
+                    && self.history().mark(Mark::Ping(marks.pongs + 1)).await.is_ok();
+                let answered_by = now.plus(SILENCE_TIME + self.server.survey_interval() + self.server.options.interval);
+                SignOfLife { time, deadline: if has_asked { answered_by } else { time.plus(allowance) } }
+            }
+        };
+        self.server.status.send_modify(|status| status.sign_of_life = Some(sign));
+    }
+
+    fn report(&self, obstacle: Option<Obstacle>) {
         match (&self.server.status.borrow().obstacle, &obstacle) {
             (None, Some(reason)) => {
-                tracing::warn!(target: "ombak::archive::standby", reason, "the standby is not up to date");
+                tracing::warn!(target: "ombak::archive::standby", reason = reason.to_string(), "the standby is not up to date");
             }
             (Some(_), None) => tracing::info!(target: "ombak::archive::standby", "the standby is up to date again"),
             _ => {}
@@ -123,7 +163,7 @@ impl<'a, L: Local> Standby<'a, L> {
             let route = route(self.storage, &self.tree, &self.following, preferred, &mut self.counter).await?;
             match (self.advance(&route).await, route.obstacle) {
                 (Ok(Applied::Rerouted), _) => {}
-                (_, Some(obstacle)) => return Err(ArchiveError::Refused(obstacle)),
+                (_, Some(obstacle)) => return Err(ArchiveError::Obstacle(obstacle)),
                 (applied, None) => {
                     return applied.map(|_| self.server.status.send_modify(|status| status.complete_at = listed_at));
                 }
@@ -152,7 +192,8 @@ impl<'a, L: Local> Standby<'a, L> {
         let base = route.base_after(&self.following).filter(|(_, base)| !self.clones.contains(base.run));
         let (history, base) =
             base.ok_or_else(|| ArchiveError::Gap(format!("{gap}. The standby recovers from the next base backup")))?;
-        self.report(Some(format!("{gap}. The standby is recovering from the base backup of {}", base.time)));
+        let recovery = format!("{gap}. The standby is recovering from the base backup of {}", base.time);
+        self.report(Some(Obstacle::Failure(recovery)));
         self.move_to(history, base, true).await?;
         self.server.local.resync(&self.history(), base).await?;
         self.move_to(history, base, false).await?;

@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::register::register;
 use super::server::{Local, Promoted, Server};
@@ -14,6 +14,7 @@ use crate::backup::archive::decide::standing::{conflict, replacement, unfenced};
 use crate::backup::archive::error::ArchiveError;
 use crate::backup::archive::following::Following;
 use crate::backup::archive::history::{History, PROMOTED, Promotion};
+use crate::backup::archive::problem::Conflict;
 use crate::backup::archive::record::Source;
 use crate::backup::archive::tree::{Node, Tree, TreeReader};
 use crate::backup::archive::write_count::{Stranded, WriteCounter};
@@ -36,7 +37,7 @@ pub(super) struct Watch<'a, L> {
     /// The side branches and superseded histories of other databases, which need no requests either.
     unrelated: BTreeSet<u64>,
     /// What this watch last reported. A server with two archives has two watches.
-    conflict: Option<String>,
+    conflict: Option<Conflict>,
     stranded: BTreeMap<u64, Stranded>,
     began: Instant,
     /// When this watch first saw a standby's claim on its history.
@@ -100,7 +101,7 @@ impl<'a, L: Local> Watch<'a, L> {
         fenced
     }
 
-    pub(super) fn report_conflict(&mut self, conflict: Option<String>) {
+    pub(super) fn report_conflict(&mut self, conflict: Option<Conflict>) {
         if conflict != self.conflict {
             conflict.iter().for_each(|conflict| tracing::warn!(target: "ombak::archive::failover", "{conflict}"));
             self.server.status.send_modify(|status| status.conflict.clone_from(&conflict));
@@ -132,11 +133,9 @@ impl<'a, L: Local> Watch<'a, L> {
         }
         match tree.node(self.history.id).map(|own| (own, replacement(&tree, own))) {
             Some((own, None)) => return self.review(&tree, own).await,
-            Some((_, Some(Promotion { time, .. }))) => self.report_conflict(Some(format!(
-                "another standby of {} was promoted at {time}, so two servers may be accepting writes: stop one of \
-                 them",
-                self.history.archive_url()
-            ))),
+            Some((_, Some(_))) => {
+                self.report_conflict(Some(Conflict::LaterPromotion { url: self.history.archive_url().to_owned() }));
+            }
             None => self.report_stranded(BTreeMap::new()),
         }
         Ok(())
@@ -164,8 +163,7 @@ pub(super) async fn replace_rivals(
     let names: Vec<_> = rivals.iter().map(|rival| tree.last_archived(rival).to_string()).collect();
     let warning =
         format!("this server may lack writes of {}. `ombak status` reports them as stranded", names.join(" and "));
-    let text = "This server is now the only primary".to_owned();
-    Ok((!names.is_empty()).then_some(Promoted { text, warning: Some(warning) }))
+    Ok((!names.is_empty()).then(|| Promoted::by_force("This server is now the only primary", warning)))
 }
 
 /// Watches the archive that a promoted standby used to follow, if the server does not write to that archive.
@@ -177,6 +175,7 @@ pub(super) async fn former_archive(server: &Server<impl Local>, former: Option<&
     };
     let (mut watch, mut has_failed) = (Watch::new(server, &History::new(storage, standby)), false);
     loop {
+        let requests = server.status.borrow().survey_requests;
         let surveyed = watch.survey_former_archive(source).await;
         if let (Err(error), false) = (&surveyed, has_failed) {
             tracing::warn!(
@@ -187,6 +186,6 @@ pub(super) async fn former_archive(server: &Server<impl Local>, former: Option<&
         }
         has_failed = surveyed.is_err();
         server.status.send_modify(|status| status.has_checked |= server.written.is_none());
-        sleep(watch.interval()).await;
+        server.wait_for_survey(watch.interval(), requests).await;
     }
 }

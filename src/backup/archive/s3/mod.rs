@@ -129,6 +129,11 @@ impl Backend for S3 {
     async fn get(&self, key: &str) -> io::Result<Option<Bytes>> {
         match self.client.get(&self.path(key)).await {
             Err(error) if is_missing_key(&error) => Ok(None),
+            Err(error @ object_store::Error::PermissionDenied { .. }) => {
+                let hint = "reads need s3:GetObject, and on Ceph also s3:ListBucket without a prefix condition";
+                let error = failure(error);
+                Err(io::Error::new(error.kind(), format!("{error}; {hint}")))
+            }
             got => got.map_err(failure)?.bytes().await.map(Some).map_err(failure),
         }
     }

@@ -128,6 +128,14 @@ impl Shipper {
         Ok(backlog.shipped.unwrap_or(backlog.position))
     }
 
+    /// Waits until the archive has all writes so far, while clients may keep writing.
+    pub(super) async fn upload_backlog(&self) -> Result<(), ArchiveError> {
+        self.store.sync().await?;
+        self.ship_through(self.backlog.state().position).await;
+        self.ship_while(|| self.backlog.state().shipped.is_none() || self.progress().has_gap).await;
+        Ok(())
+    }
+
     pub(super) async fn wait_until_restorable(&self) {
         self.ship_while(|| self.is_behind() && self.fence.cause() != Some(Cause::Standby)).await;
     }

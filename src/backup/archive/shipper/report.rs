@@ -31,6 +31,13 @@ impl Shipper {
         since
     }
 
+    /// Describes the writes that the archive cannot restore, if there may be any.
+    pub(crate) fn unarchived_writes(&self) -> Option<String> {
+        self.behind_since()?;
+        let restorable = self.progress().restorable;
+        Some(restorable.map_or("may lack writes".to_owned(), |time| format!("lacks the writes after {time}")))
+    }
+
     pub(super) fn is_behind(&self) -> bool {
         self.behind_since().is_some()
     }

@@ -14,7 +14,7 @@ use crate::backup::archive::error::{ArchiveError, Job};
 use crate::backup::archive::history::History;
 use crate::backup::archive::lineage::Lineage;
 use crate::backup::archive::names::Point;
-use crate::backup::archive::retention::{delete_parts, prune};
+use crate::backup::archive::retention::{delete_parts, prune, prune_superseded};
 use crate::backup::archive::time::Moment;
 use crate::backup::dump::Backup;
 use crate::support::budget::{Allowance, MemoryBudget};
@@ -55,6 +55,7 @@ impl Shipper {
             let pruned = prune(history, self.options.retention, withdrawn).await.and_then(|now| {
                 if now == withdrawn { Ok(()) } else { self.remember(|lineage| lineage.withdrawn = now) }
             });
+            let pruned = pruned.and(prune_superseded(history, self.options.retention).await);
             self.progress().note(Job::Retention, pruned.as_ref().err());
             // Marks are tiny, so it does not matter if a locked bucket keeps them.
             drop(history.delete_outdated_marks().await);

@@ -11,6 +11,7 @@ use super::host::Host;
 use super::ledger::Ledger;
 use super::world::{Shared, World};
 use crate::backup::archive::lineage::Lineage;
+use crate::backup::archive::merge::StrandedLog;
 use crate::backup::archive::record::{Reason, Source};
 use crate::backup::archive::tree::TreeReader;
 use crate::backup::archive::{Choice, Moment, Plan, Storage};
@@ -145,6 +146,56 @@ impl Cluster {
         disk.lineage = Some(Lineage::new(disk.actor, self.world.id(), host.now(), Source::new(Reason::Existing)));
         host.replace_disk(disk);
         self.world.count("checkpoints");
+    }
+
+    /// Starts an empty server whose operator has forgotten `standby_of_archive`.
+    pub(super) fn start_second_database(&self) {
+        let (spare, mut disk) = (self.spare(), Disk::default());
+        spare.trace("starts a second database");
+        spare.relocate();
+        disk.actor = self.world.id();
+        disk.lineage = Some(Lineage::new(disk.actor, self.world.id(), spare.now(), Source::new(Reason::Empty)));
+        spare.replace_disk(disk);
+        spare.start();
+        self.world.count("second databases");
+    }
+
+    /// Starts a new standby with the host name and path of the primary.
+    pub(super) async fn start_namesake(&self, primary: &Host) {
+        let (spare, origin) = (self.spare(), primary.origin());
+        spare.state.lock().borrowed_origin = Some(origin);
+        spare.start();
+        sleep(Duration::from_secs(10)).await;
+        self.world.require(spare.disk.lock().is_standby(), "a new standby took itself for the primary");
+        self.world.count("standbys with the primary's name");
+    }
+
+    /// Merges every history that the primary reports and that can be merged, the oldest first.
+    pub(super) async fn merge_all(&self, primary: &Host) {
+        let (server, mut reader) = (primary.process().unwrap().server, TreeReader::new(&self.storage));
+        let (tree, mut reported) =
+            (reader.read_all().await.unwrap(), Vec::from_iter(primary.status().unwrap().stranded));
+        reported.sort_by_key(|(id, _)| tree.node(*id).map(|node| tree.ancestry(node).count()));
+        for (id, _) in reported.into_iter().filter(|(_, stranded)| !stranded.is_whole_history) {
+            let tree = reader.read_all().await.unwrap();
+            let (own, node) = (tree.node(primary.history()).unwrap(), tree.node(id).unwrap());
+            let Ok(Some(log)) = StrandedLog::find(&self.storage, &tree, own, node).await else { continue };
+            primary.trace(format_args!("merges {id:x}"));
+            let mut at = log.leg.from;
+            for segment in &log.leg.segments {
+                let writes = self.world.bucket.lock().replay(&log.leg, *segment, &mut at);
+                primary.disk.lock().append(writes, primary.now());
+            }
+            let position = primary.disk.lock().seal();
+            server.local.shipper.ship_through(position).await;
+            if log.is_complete {
+                log.mark_merged().await.unwrap();
+                server.request_survey();
+                sleep(Duration::from_secs(2)).await;
+                self.world.require(!primary.status().unwrap().stranded.contains_key(&id), "merged writes are reported");
+                self.world.count("merges");
+            }
+        }
     }
 
     /// Starts a copy or a restore on the spare host. It must become a side branch if the primary stays responsive.

@@ -1,5 +1,6 @@
 //! A host starts, stops and promotes its server in the same way as `admin::server::archive` and `Roles`.
 
+use std::collections::BTreeMap;
 use std::future::pending;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use super::machine::Machine;
 use super::shipper::INTERVAL;
 use super::store::Store;
 use super::world::{Shared, World};
+use crate::backup::archive::decide::promotion::Handover;
 use crate::backup::archive::failover::{self, Local, Options, Order, Server, Status};
 use crate::backup::archive::lineage::Lineage;
 use crate::backup::archive::record::{Branch, Reason, Source};
@@ -61,9 +63,21 @@ impl Host {
         self.process().is_some_and(|process| process.server.local.fence().cause().is_none())
     }
 
+    pub(super) fn passes_writez(&self) -> bool {
+        self.process().is_some_and(|process| process.server.is_current_primary())
+    }
+
+    pub(super) fn reports_silence(&self) -> bool {
+        self.status().and_then(|status| status.sign_of_life).is_some_and(|sign| self.now() > sign.deadline)
+    }
+
     /// Sends a client's write to the server.
     pub(super) fn write(&self) {
         let Some(process) = self.process().filter(|_| self.accepts_writes()) else { return };
+        // Without an archive, only the load balancer keeps clients away from a replaced primary.
+        if process.server.written.is_none() && !self.passes_writez() {
+            return;
+        }
         let (mut ledger, mut disk) = (self.ledger.lock(), self.disk.lock());
         let Some(write) = ledger.next_write() else { return };
         disk.append(write, self.now());
@@ -108,6 +122,13 @@ impl Host {
         self.state.lock().task.get_or_insert_with(|| self.world.spawn(self.clone().serve()));
     }
 
+    /// Only an established primary can start without its archive. Any other server starts as usual.
+    pub(super) fn start_without_archive(self: &Arc<Self>) {
+        self.kill();
+        self.state.lock().omits_archive = true;
+        self.start();
+    }
+
     async fn serve(self: Arc<Self>) {
         self.trace("starts");
         while let Err(error) = self.restore_if_empty().await {
@@ -119,7 +140,7 @@ impl Host {
         let process = Process { server: server.clone(), orders, began: Instant::now() };
         let listen = async {
             if server.local.fence().cause().is_none() {
-                drop(timeout(CHECK_TIME, server.wait_for(|status| status.has_checked)).await);
+                drop(timeout(CHECK_TIME, server.wait_for(|status| server.has_announced(status))).await);
                 if server.local.lineage().and_then(|it| it.source).is_some_and(|it| it.reason == Reason::Recovery) {
                     return;
                 }
@@ -138,13 +159,23 @@ impl Host {
 
     fn open(&self) -> (Arc<Server<Store>>, Option<Following>) {
         let (local, disk) = (Store::new(self.machine.clone()), &mut *self.disk.lock());
-        let position = disk.seal();
+        let (position, is_standby) = (disk.seal(), disk.is_standby());
+        let (mut storage, mut left_archives) = (Some(self.storage()), BTreeMap::new());
+        let omits_archive = std::mem::take(&mut self.state.lock().omits_archive) && !is_standby;
         if let Some(lineage) = &mut disk.lineage {
             lineage.restart(disk.actor, position, self.now(), self.world.id());
             lineage.promotion.iter().for_each(|_| local.fence().close(Cause::Replaced));
+            storage.take_if(|_| omits_archive && lineage.source.is_none() && lineage.promotion.is_none());
+            lineage.note_archive(storage.as_ref().map(Storage::url), "");
+            left_archives.extend(lineage.departures.iter().map(|it| (it.url.clone(), Ok(self.storage()))));
         }
-        match disk.is_standby() {
+        match is_standby {
             true => local.fence().close(Cause::Standby),
+            false if storage.is_none() => {
+                self.trace("has no archive");
+                self.world.count("starts without the archive");
+                disk.shipped = None;
+            }
             false => disk.ensure_backlog(),
         }
         let options = Options {
@@ -153,8 +184,9 @@ impl Host {
             preferred_history: None,
             allows_empty_start: false,
             is_partial_standby: false,
+            left_archives,
         };
-        let (storage, status) = (Some(self.storage()), watch::Sender::default());
+        let status = watch::Sender::default();
         let server = Server { local, written: storage.clone(), followed: storage, options, status };
         (Arc::new(server), disk.following.clone())
     }
@@ -164,7 +196,10 @@ impl Host {
             return Ok(());
         }
         let (storage, origin) = (self.storage(), self.origin());
-        let (choice, reason) = match Overview::read(&storage, &origin).await?.was_primary() {
+        let overview = Overview::read(&storage, &origin).await?;
+        // The first host is configured as a standby only while another one is the primary.
+        let is_primary = self.name == 'a' && overview.current_of_origin().is_some();
+        let (choice, reason) = match is_primary || overview.should_resume(&storage).await? {
             true => (Choice::Recovery(&origin), Some(Reason::Recovery)),
             false => (Choice::Standby(None), None),
         };
@@ -202,7 +237,7 @@ impl Host {
         drop(orders.send(Order::Promote { mode, followed, reply }).await);
         let result = replied.await;
         self.trace(format_args!("{result:?}"));
-        let Some(promoted) = result.ok().and_then(Result::ok).filter(|it| !it.text.contains("already")) else {
+        let Some(promoted) = result.ok().and_then(Result::ok).filter(|it| it.handover.is_some()) else {
             world.count("promotions refused or interrupted");
             return false;
         };
@@ -217,7 +252,7 @@ impl Host {
         if let Some(following) = &self.disk.lock().following
             && (mode == PromotionMode::Lossless || promoted.warning.is_none())
         {
-            self.ledger.lock().note_lossless(following, promoted.text.contains("clean stop"));
+            self.ledger.lock().note_lossless(following, promoted.handover == Some(Handover::CleanStop));
         }
         true
     }

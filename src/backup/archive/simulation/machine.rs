@@ -34,7 +34,11 @@ pub(super) struct Machine {
 #[derive(Default)]
 pub(super) struct State {
     path: u64,
-    clock_offset: Duration,
+    /// The origin of another host, which this host shares.
+    pub(super) borrowed_origin: Option<String>,
+    /// Whether the next start lacks `archive_url`.
+    pub(super) omits_archive: bool,
+    pub(super) clock_offset: Duration,
     /// The latest fault of the connection to the archive, and when it ends.
     pub(super) fault: Option<(Fault, Instant)>,
     pub(super) requests_until_crash: Option<u64>,
@@ -59,11 +63,13 @@ impl Machine {
     /// Gives the host another origin and clock.
     pub(super) fn relocate(&self) {
         self.state.lock().path += 1;
+        self.state.lock().borrowed_origin = None;
         self.skew_clock();
     }
 
     pub(super) fn origin(&self) -> String {
-        format!("{}:/{}", self.name, self.state.lock().path)
+        let state = self.state.lock();
+        state.borrowed_origin.clone().unwrap_or_else(|| format!("{}:/{}", self.name, state.path))
     }
 
     pub(super) fn fault(&self) -> Option<Fault> {
@@ -76,6 +82,10 @@ impl Machine {
 
     pub(super) fn data(&self) -> Writes {
         self.disk.lock().data
+    }
+
+    pub(super) fn history(&self) -> u64 {
+        self.disk.lock().lineage.as_ref().unwrap().history
     }
 
     pub(super) fn record(&self) -> Option<Record> {

@@ -1,7 +1,7 @@
 //! Runs the failover roles of up to four servers in simulated time, under events and faults that a seed chooses.
 //!
 //! The roles and the restore planner are real. The store, shipper and startup sequence are models. Retention, disk
-//! snapshots, empty starts, separate archives and 0.3.0 servers are not simulated.
+//! snapshots, separate archives and 0.3.0 servers are not simulated.
 //!
 //! One schedule in four has only routine events, and must converge without any reported problem. The others overlap
 //! events and add faults. Once the faults end, there must be one primary or a reported conflict. The default restore
@@ -17,37 +17,24 @@ mod disk;
 mod host;
 mod ledger;
 mod machine;
+mod run;
 mod schedule;
+mod scripts;
 mod shipper;
 mod store;
 mod verdict;
 mod world;
 
 use std::ops::Range;
-use std::time::Duration;
 
-use tokio::runtime::Builder;
-use tokio::time::timeout;
-
-use self::cluster::Cluster;
-use self::world::{Counts, Outcome, World};
+use self::world::{Counts, Outcome};
 use crate::support::fault;
 
-const SCHEDULE_TIME_MAX: Duration = Duration::from_secs(600);
-
 fn play(seed: u64, is_traced: bool) -> Outcome {
-    Builder::new_current_thread().enable_time().start_paused(true).build().unwrap().block_on(async {
-        let world = World::new(seed, is_traced);
-        let cluster = Cluster::start(&world).await;
-        let schedule = Box::pin(async {
+    run::run(seed, None, is_traced, &|cluster| {
+        Box::pin(async move {
             if seed.is_multiple_of(4) { schedule::ordinary(&cluster).await } else { schedule::chaotic(&cluster).await }
-        });
-        let verdict = timeout(SCHEDULE_TIME_MAX, schedule).await.unwrap_or(Err("a command hangs".to_owned()));
-        cluster.ledger.lock().check_lossless_promotions(&world);
-        verdict.unwrap_or_else(|violation| world.require(false, &violation));
-        // A machine and its task refer to each other.
-        cluster.hosts.iter().for_each(|host| host.kill());
-        std::mem::take(&mut *world.outcome.lock())
+        })
     })
 }
 
@@ -73,31 +60,6 @@ fn one_promotion_wins_and_every_loss_is_reported() {
     println!("{schedules} schedules: {all:#?}");
     assert!(failed.is_empty(), "these seeds failed: {failed:?}");
     assert!(schedules < 40 || all.len() >= 16, "each common case must occur");
-}
-
-#[test]
-fn a_replaced_side_branch_does_not_become_its_own_standby() {
-    assert_eq!(play(6682, false).violation, None);
-}
-
-#[test]
-fn a_restore_in_place_reports_the_writes_that_it_missed() {
-    assert_eq!(play(370, false).violation, None);
-}
-
-#[test]
-fn a_checkpoint_on_a_host_with_a_slow_clock_is_reported_as_a_second_writer() {
-    assert_eq!(play(253, false).violation, None);
-}
-
-#[test]
-fn a_forced_promotion_ends_a_line_with_an_unfinished_takeover() {
-    assert_eq!(play(1757, false).violation, None);
-}
-
-#[test]
-fn stranded_writes_stay_reported_after_a_promotion_into_another_line() {
-    assert_eq!(play(9351, false).violation, None);
 }
 
 #[test]

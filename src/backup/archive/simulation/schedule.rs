@@ -13,6 +13,7 @@ use super::machine::Fault;
 use super::verdict::{self, Expectation};
 use crate::backup::archive::Moment;
 use crate::backup::archive::PromotionMode::{Forced, Lossless, Normal};
+use crate::backup::archive::problem::Conflict;
 use crate::backup::archive::record::Reason;
 use crate::backup::archive::tree::TreeReader;
 
@@ -34,7 +35,7 @@ pub(super) async fn ordinary(cluster: &Cluster) -> Result<(), String> {
 
 async fn ordinary_event(cluster: &Cluster) {
     let (world, primary, standby) = (&cluster.world, cluster.prefer(Host::is_primary), cluster.prefer(is_standby));
-    let (any, mode, event) = (world.pick(cluster.members()), world.pick(&[Lossless, Normal]), world.below(11));
+    let (any, mode, event) = (world.pick(cluster.members()), world.pick(&[Lossless, Normal]), world.below(12));
     // The first event crashes the primary while all its writes are archived.
     world.pause(if event == 0 { 0 } else { 1500 }).await;
     match event {
@@ -62,6 +63,11 @@ async fn ordinary_event(cluster: &Cluster) {
         9 => {
             primary.stop().await;
             world.require(cluster.restore(&primary, None, world.one_in(2)).await, "a restore failed");
+        }
+        10 => {
+            cluster.start_namesake(&primary).await;
+            cluster.lose_volume(cluster.spare());
+            cluster.spare().relocate();
         }
         _ => {
             cluster.drill().await;
@@ -113,6 +119,7 @@ pub(super) async fn chaotic(cluster: &Arc<Cluster>) -> Result<(), String> {
     verdict::wait_for(cluster, Expectation::LossesReported).await?;
     if cluster.members().iter().filter_map(|host| host.status()).any(|status| !status.stranded.is_empty()) {
         world.count("schedules with stranded writes");
+        cluster.merge_all(&cluster.prefer(Host::is_primary)).await;
     }
     // A standby that has silently stopped following equals the primary until the next write.
     cluster.write();
@@ -125,7 +132,7 @@ async fn end_rival_lines(cluster: &Cluster, host: &Host) {
     let tree = TreeReader::new(&cluster.storage).read_all().await.unwrap();
     if tree.nodes().any(|node| node.record.parent.is_none() && node.record.reason != Reason::New) {
         sleep(Duration::from_secs(10)).await;
-        if host.status().and_then(|status| status.conflict).is_some_and(|it| it.contains("several current histories")) {
+        if matches!(host.status().and_then(|status| status.conflict), Some(Conflict::RivalLines(_))) {
             cluster.world.require(host.promote(Forced).await, "a forced promotion did not end the other lines");
         }
     }
@@ -153,7 +160,7 @@ async fn promote(host: &Host) {
 async fn chaotic_event(cluster: Arc<Cluster>) {
     let (world, standby) = (&cluster.world, cluster.prefer(is_standby));
     let host = if world.one_in(3) { world.pick(cluster.members()) } else { cluster.prefer(|host| !is_standby(host)) };
-    match world.below(21) {
+    match world.below(23) {
         0..3 => disturb(&host),
         3..6 => promote(&standby).await,
         6 => {
@@ -183,6 +190,16 @@ async fn chaotic_event(cluster: Arc<Cluster>) {
             disturb(&host);
             promote(&standby).await;
         }
+        21 => {
+            cluster.take_down(&host).await;
+            host.start_without_archive();
+            world.pause(3000).await;
+            promote(&standby).await;
+            host.kill();
+            host.state.lock().omits_archive = false;
+            host.start();
+        }
+        22 => cluster.start_second_database(),
         _ => restart(&cluster, &host).await,
     }
 }

@@ -7,6 +7,7 @@ use super::cluster::Cluster;
 use super::host::Host;
 use super::shipper::INTERVAL;
 use crate::backup::archive::failover::Status;
+use crate::backup::archive::problem::Obstacle;
 use crate::backup::archive::tree::{Tree, TreeReader};
 use crate::backup::archive::{Choice, Plan};
 
@@ -22,7 +23,7 @@ pub(super) enum Expectation {
     NoProblem,
 }
 
-fn ensure(holds: bool, violation: &str) -> Result<(), String> {
+pub(super) fn ensure(holds: bool, violation: &str) -> Result<(), String> {
     if holds { Ok(()) } else { Err(violation.to_owned()) }
 }
 
@@ -48,11 +49,13 @@ async fn check(cluster: &Cluster, expectation: Expectation) -> Result<(), String
         let is_ready = host.status().map(|it| it.has_checked && (it.is_verified || !host.accepts_writes()));
         ensure(is_ready.unwrap_or(may_wait), "a server does not finish starting")?;
     }
+    ensure(cluster.matching(Host::passes_writez).len() < 2, "two servers pass /writez")?;
     let primaries = cluster.matching(Host::is_primary);
     ensure(primaries.len() < 2, "two servers accept writes and report no conflict")?;
     let Some((primary, status)) = primaries.first().and_then(|host| Some((host, host.status()?))) else {
         return ensure(expectation == Expectation::ConflictsReported, "there is no primary");
     };
+    ensure(primary.passes_writez(), "the primary fails /writez")?;
     let writers = cluster.matching(|it| it.accepts_writes() && it.record().is_none_or(|it| it.place.side_of.is_none()));
     ensure(writers.len() == 1, "the primary does not report a second writer")?;
     if expectation != Expectation::ConflictsReported {
@@ -81,7 +84,8 @@ fn check_standbys(cluster: &Cluster, primary: &Host, expectation: Expectation) -
                 return Err("a server does not become a healthy standby".into());
             }
             // Only divergence needs an operator. A standby must overcome every other obstacle.
-            (Some(_), Some(it)) if !it.contains("may have data") => return Err(format!("a standby is stuck: {it}")),
+            (Some(_), Some(Obstacle::Diverged(_) | Obstacle::NotContinued(_))) => {}
+            (Some(_), Some(it)) => return Err(format!("a standby is stuck: {it}")),
             _ => {}
         }
     }

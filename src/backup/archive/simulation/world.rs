@@ -45,10 +45,10 @@ pub(super) struct World {
 }
 
 impl World {
-    pub(super) fn new(seed: u64, is_traced: bool) -> Arc<Self> {
+    pub(super) fn new(seed: u64, has_exclusive_create: Option<bool>, is_traced: bool) -> Arc<Self> {
         let mut rng = fastrand::Rng::with_seed(seed);
         Arc::new(Self {
-            has_exclusive_create: rng.u8(..8) > 0,
+            has_exclusive_create: has_exclusive_create.unwrap_or(rng.u8(..8) > 0),
             rng: Shared::new(rng),
             began: Instant::now(),
             bucket: Shared::default(),

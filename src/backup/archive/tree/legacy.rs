@@ -40,6 +40,13 @@ impl Folder {
 }
 
 impl Tree {
+    /// Whether a restore or promotion by 0.3.0 has replaced a history. That release recorded no branch points.
+    pub(in crate::backup::archive) fn has_legacy_successor(&self, node: &Node) -> bool {
+        let is_legacy_promotion = |it: &Node| it.record.reason == Reason::Promotion && it.record.parent.is_none();
+        let Some(successor) = node.successor.filter(|_| node.folder.claim.is_none()) else { return false };
+        !successor.is_promoted || self.successor_of(node).is_some_and(is_legacy_promotion)
+    }
+
     pub(super) fn add_legacy_histories(&mut self, folders: &BTreeMap<u64, Folder>) {
         for (&id, folder) in folders {
             if let Some(base) = folder.bases.first() {

@@ -74,7 +74,17 @@ impl Node {
     }
 
     pub(super) fn may_have_data(&self) -> bool {
-        !self.folder.bases.is_empty() || !matches!(self.record.reason, Reason::New | Reason::Empty)
+        self.is_pruned() || !self.folder.bases.is_empty() || !matches!(self.record.reason, Reason::New | Reason::Empty)
+    }
+
+    /// Whether retention has deleted the history's data. A former primary can upload a new base backup afterwards.
+    pub(super) fn is_pruned(&self) -> bool {
+        self.folder.marks.is_pruned && self.folder.bases.is_empty()
+    }
+
+    /// Whether the history's primary has left the archive, and has not returned to hand over.
+    pub(super) fn has_unarchived_primary(&self) -> bool {
+        self.folder.marks.has_left() && self.folder.end.is_none()
     }
 
     /// A position that the history's writes reach, even if its log does not.
@@ -179,6 +189,27 @@ impl Tree {
         successors(Some(line), |line| self.next_line(*line)).take(self.0.len()).last().unwrap_or(line)
     }
 
+    /// The history that continues `node` after a forced promotion. It can be in another line.
+    fn forced_child(&self, node: &Node) -> Option<&Node> {
+        let mut forced = self.nodes().filter(|it| it.record.reason == Reason::ForcedPromotion);
+        forced.find(|it| it.record.parent.is_some_and(|parent| parent.history == node.id))
+    }
+
+    /// Whether a later history has replaced or continued `node`.
+    pub(super) fn is_superseded(&self, node: &Node) -> bool {
+        !self.is_current(node) || self.forced_child(node).is_some()
+    }
+
+    /// Whether the line `to` has taken over from a line, or from its primary, directly or through other lines.
+    pub(super) fn leads_to(&self, line: u64, to: u64) -> bool {
+        let joined = |line: u64| {
+            self.members(line).filter_map(|it| Some(self.forced_child(it)?.place().line)).find(|it| *it != line)
+        };
+        successors(Some(line), |line| self.next_line(*line).or_else(|| joined(*line)))
+            .take(self.0.len())
+            .any(|line| line == to)
+    }
+
     /// Whether a history is current, and not a side branch.
     pub(super) fn is_main(&self, node: &Node) -> bool {
         node.place().side_of.is_none() && self.is_current(node)
@@ -229,11 +260,7 @@ impl Tree {
     /// The histories that a user who names none may mean.
     pub(super) fn candidates(&self) -> Vec<&Node> {
         let has_data = |node: &&Node| node.may_have_data() || node.place().rank != Default::default();
-        // A forced promotion can move a server into another line, which ends the line that it came from.
-        let forced =
-            || self.nodes().filter(|it| it.record.reason == Reason::ForcedPromotion).flat_map(|it| it.record.parent);
-        let continues = |node: &&Node| self.is_current(node) && forced().all(|parent| parent.history != node.id);
-        let current = || self.nodes().filter(continues).filter(has_data);
+        let current = || self.nodes().filter(|node| !self.is_superseded(node)).filter(has_data);
         let main: Vec<_> = current().filter(|node| self.may_be_main(node)).collect();
         if main.is_empty() { current().collect() } else { main }
     }

@@ -27,7 +27,7 @@ use tokio::time::sleep;
 
 use self::job::Job;
 use self::names::type_text;
-use self::plan::{Sizes, Tally, counted};
+use self::plan::{Fate, Sizes, Tally, counted};
 use self::source::Link;
 use self::stop::{Stop, TYPES_MAX};
 use self::survey::Survey;
@@ -160,6 +160,11 @@ async fn pass(
     }
     if let Some(engine) = &job.target.engine {
         engine.sync(receipt).await?;
+    }
+    if job.tally().fates.contains_key(&Fate::OtherSource) {
+        let text = "this source lacks objects that were imported from another or an unrecorded address. They are kept. \
+                    If all imports came from this cluster, add --same-source to remove them";
+        job.problem(&job.plan.access.address, text).await;
     }
     Ok(mem::take(&mut job.tally()))
 }

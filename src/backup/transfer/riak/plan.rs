@@ -25,11 +25,19 @@ pub(crate) struct Plan {
     /// How often each listing is made. The command of an earlier release does not say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) listings: Option<u8>,
+    /// Whether all imported objects count as coming from this source.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_same_source: bool,
 }
 
 pub(crate) const LISTINGS_DEFAULT: u8 = 3;
 
 impl Plan {
+    /// The source whose objects a pass may remove. `None` stands for any source.
+    pub(super) fn removable_source(&self) -> Option<&str> {
+        (!self.is_same_source).then_some(self.access.address.as_str())
+    }
+
     pub(super) fn listings(&self) -> u8 {
         self.listings.unwrap_or(LISTINGS_DEFAULT).clamp(1, LISTINGS_MAX)
     }
@@ -101,6 +109,7 @@ pub(super) enum Fate {
     Absent,
     Expired,
     OtherType,
+    OtherSource,
     Different,
     Conflict,
     Failed,
@@ -146,6 +155,7 @@ impl Tally {
                 Fate::Absent => "without an object",
                 Fate::Expired => "expired",
                 Fate::OtherType => "left out by --type",
+                Fate::OtherSource => "from another source",
                 Fate::Different => "different",
                 Fate::Conflict => "in conflict",
                 Fate::Failed => "failed",

@@ -222,14 +222,18 @@ impl Shared {
                 return Ok(difference.map_or((Fate::Equal, None), |text| (Fate::Different, Some(text.to_owned()))));
             }
             (Some(engine), Some(arrival)) => {
-                engine.import_object(name, arrival, job.plan.mode == Mode::Overwrite, receipt).await?
+                engine
+                    .import_object(name, arrival, &job.plan.access.address, job.plan.mode == Mode::Overwrite, receipt)
+                    .await?
             }
             (None, Some(_)) => return Ok((Fate::Readable, damage)),
             _ if has_expired => return Ok((Fate::Expired, None)),
-            (Some(engine), None) if job.is_following() => match engine.import_absence(name, receipt).await? {
-                Verdict::Unchanged => return Ok((Fate::Absent, None)),
-                verdict => verdict,
-            },
+            (Some(engine), None) if job.is_following() => {
+                match engine.import_absence(name, job.plan.removable_source(), receipt).await? {
+                    Verdict::Unchanged => return Ok((Fate::Absent, None)),
+                    verdict => verdict,
+                }
+            }
             // A name in a file of keys may be misspelled.
             (_, None) if job.plan.has_keys => {
                 return Ok((Fate::Absent, Some("the object does not exist in the source".to_owned())));
@@ -242,6 +246,7 @@ impl Shared {
             Verdict::Remove => (Fate::Removed, None),
             Verdict::Unchanged => (Fate::Unchanged, wide),
             Verdict::Keep => (Fate::Kept, None),
+            Verdict::OtherSource => (Fate::OtherSource, None),
             Verdict::Conflict(conflict) => (Fate::Conflict, Some(format!("{conflict}, so the local state is kept"))),
         })
     }

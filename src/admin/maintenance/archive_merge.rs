@@ -1,0 +1,70 @@
+//! `ombak archive merge`: merges stranded writes into the running primary.
+
+use std::path::Path;
+
+use clap::Args;
+
+use super::DAMAGED;
+use super::directory::failed;
+use crate::admin::cli::{CliError, ListPrinter, Outcome, warn};
+use crate::admin::config::parse_history;
+use crate::admin::control::{self, MergeReply, Request, explain_unsupported};
+use crate::backup::archive::MergeSummary;
+
+const HELP: &str = "\
+The conditions of the writes are not checked again, so Ombak never merges automatically. You can repeat the command
+safely. It lists the writes that it cannot merge, and then exits with 3.";
+
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct MergeArgs {
+    /// The history that `ombak status` names
+    #[arg(long, value_name = "NAME", value_parser = parse_history)]
+    history: u64,
+    /// List the keys, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl MergeArgs {
+    pub(super) async fn run(&self, data_dir: &Path) -> Result<Outcome, CliError> {
+        let request = Request::Merge { history: self.history, is_dry_run: self.dry_run };
+        let (mut replies, mut list) = (control::send(data_dir, &request).await?, ListPrinter::new("keys", false));
+        loop {
+            match replies.next_of_kind().await {
+                Ok(MergeReply::Line { text }) => {
+                    list.push(&text.split('\t').map(str::as_bytes).collect::<Vec<_>>(), Default::default);
+                    // The merge continues even if nobody reads the list.
+                    list.flush()?;
+                }
+                Ok(MergeReply::Done { summary }) => return Ok(self.outcome(&summary)),
+                Ok(MergeReply::Failed { reason }) => return Err(failed(explain_unsupported(reason, "merges"))),
+                Err(error) if error.is_cut_off() => {
+                    return Err(failed("the server has stopped: start it, and run the command again"));
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    fn outcome(&self, summary: &MergeSummary) -> Outcome {
+        let (&MergeSummary { merged, present, skipped, has_gap }, history) = (summary, self.history);
+        if merged > 0 {
+            warn("conditions are not checked again, so merged writes can break a limit that each server enforced");
+        }
+        if has_gap {
+            warn("later writes are missing from this history's log, and cannot be merged: see `ombak archive status`");
+        }
+        let verb = if self.dry_run { "to merge" } else { "merged" };
+        let text = format!("Stranded writes: {merged} {verb}, {present} already present, {skipped} skipped\n");
+        if summary.is_complete() {
+            return Outcome::done(text);
+        }
+        let advice = format!(
+            "some writes cannot be merged. To read them, run `ombak restore --from-archive URL --history \
+             {history:016x}` on a new directory. When you have repeated those that you need, run `ombak archive \
+             dismiss --history {history:016x}`"
+        );
+        Outcome { text, exit_code: DAMAGED, warning: Some(advice) }
+    }
+}

@@ -1,0 +1,142 @@
+//! Merges the stranded writes of a superseded history into the running primary (`archive-format.md#merging`).
+
+mod source;
+mod writer;
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use self::source::concurrent_log;
+use self::writer::Writer;
+use super::error::ArchiveError;
+use super::failover::{Local, Server};
+use super::following::Following;
+use super::names::Point;
+use super::plan::{Leg, Limit};
+use super::replica::Replica;
+use super::storage::Storage;
+use super::tree::{Node, Tree, TreeReader};
+use crate::domain::idempotency::{KeyId, UsedKey};
+use crate::domain::stranded::KeyUse;
+use crate::engine::Engine;
+use crate::store::embedded::LogEntry;
+
+pub(super) use self::source::StrandedLog;
+pub(crate) use self::writer::MergeSummary;
+
+/// The keys of this many writes are held in memory, which takes about 35 MB.
+const WRITES_PER_ROUND: u64 = 900_000;
+const UPLOAD_TIME_MAX: Duration = Duration::from_secs(60);
+/// How long a merge waits for `ombak status` to reflect it.
+const SURVEY_TIME_MAX: Duration = Duration::from_secs(5);
+
+pub(crate) struct Merge<'a> {
+    pub(crate) engine: &'a Engine,
+    pub(crate) history: u64,
+    pub(crate) is_dry_run: bool,
+    /// Receives the lines that list keys.
+    pub(crate) lines: mpsc::Sender<String>,
+}
+
+impl Merge<'_> {
+    pub(super) async fn run(self, server: &Server<Replica>) -> Result<MergeSummary, ArchiveError> {
+        if !server.is_current_primary() {
+            return Err(ArchiveError::Refused("this server is not the current primary: see `ombak status`".to_owned()));
+        }
+        let records = server.local.store.records().await?.records;
+        let written = server.written.as_ref().zip(server.local.lineage().map(|lineage| lineage.history));
+        let followed = server.followed.as_ref().zip(Following::find(&records)?.map(|following| following.standby));
+        let mut error = ArchiveError::Refused("this server has no archive_url or standby_of_archive".to_owned());
+        for (storage, own) in Vec::from_iter(written.into_iter().chain(followed)) {
+            let storage = storage.patient();
+            let tree = TreeReader::new(&storage).read_all().await?;
+            if let Some((own, node)) = tree.node(own).zip(tree.node(self.history)) {
+                let writer = Writer::new(self.engine, self.history, self.is_dry_run, records, self.lines.clone());
+                return self.merge(server, writer, (&storage, &tree), own, node).await;
+            }
+            error = ArchiveError::NoHistory { url: storage.url().to_owned(), id: self.history };
+        }
+        Err(error)
+    }
+
+    async fn merge(
+        &self,
+        server: &Server<Replica>,
+        mut writer: Writer<'_>,
+        (storage, tree): (&Storage, &Tree),
+        own: &Node,
+        node: &Node,
+    ) -> Result<MergeSummary, ArchiveError> {
+        let Some(log) = StrandedLog::find(storage, tree, own, node).await? else { return Ok(MergeSummary::default()) };
+        self.engine.open_ledger().await?;
+        for round in rounds(&log.leg) {
+            upload_backlog(server).await?;
+            let (concurrent, is_complete) = concurrent_log(storage, tree, own, node).await?;
+            let used = used_keys(&round, &concurrent).await?;
+            let unused = if is_complete { KeyUse::Unused } else { KeyUse::Unknown };
+            let mut writes = round.writes();
+            while let Some((position, _, entry)) = writes.next().await? {
+                let fingerprint = key_of(&entry).and_then(|key| *used.get(&key.id)?);
+                writer.merge(position, entry, fingerprint.map_or(unused, KeyUse::Used)).await?;
+            }
+        }
+        let summary = MergeSummary { has_gap: !log.is_complete, ..writer.finish().await? };
+        if !self.is_dry_run {
+            upload_backlog(server).await?;
+            if summary.is_complete() {
+                log.mark_merged().await?;
+                server.request_survey();
+                drop(timeout(SURVEY_TIME_MAX, server.wait_for(|status| !status.stranded.contains_key(&node.id))).await);
+            }
+        }
+        Ok(summary)
+    }
+}
+
+fn rounds(leg: &Leg) -> Vec<Leg> {
+    let (first, end) = (leg.from.position, leg.end().position);
+    let round = |after: u64| {
+        let until = Limit { position: end.min(after.saturating_add(WRITES_PER_ROUND)), ..leg.until };
+        let segments = leg.segments.iter().filter(|it| it.end.position > after && it.first <= until.position);
+        let from = Point { position: after, ..leg.from };
+        Leg { history: leg.history.clone(), from, segments: segments.copied().collect(), until }
+    };
+    (first..end).step_by(WRITES_PER_ROUND as usize).map(round).collect()
+}
+
+fn key_of(entry: &LogEntry) -> Option<UsedKey> {
+    match entry {
+        LogEntry::Keyed(key, ..) => Some(*key),
+        LogEntry::Delta(_, delta) => Some(UsedKey::of_dot(delta.dot)),
+        _ => None,
+    }
+}
+
+/// For the key of each stranded write, the fingerprint with which the primary's log has used it. The store alone
+/// cannot tell, because its keys expire.
+async fn used_keys(stranded: &Leg, concurrent: &[Leg]) -> Result<HashMap<KeyId, Option<u64>>, ArchiveError> {
+    let (mut used, mut writes) = (HashMap::new(), stranded.writes());
+    while let Some((_, _, entry)) = writes.next().await? {
+        used.extend(key_of(&entry).map(|key| (key.id, None)));
+    }
+    for leg in concurrent {
+        let mut writes = leg.writes();
+        while let Some((_, _, entry)) = writes.next().await? {
+            if let Some(key) = key_of(&entry)
+                && let Some(fingerprint) = used.get_mut(&key.id)
+            {
+                *fingerprint = Some(key.fingerprint);
+            }
+        }
+    }
+    Ok(used)
+}
+
+async fn upload_backlog(server: &Server<Replica>) -> Result<(), ArchiveError> {
+    let Some(shipper) = &server.local.shipper else { return Ok(()) };
+    let late = |_| ArchiveError::Refused("this server cannot archive its own writes: see `ombak status`".to_owned());
+    timeout(UPLOAD_TIME_MAX, shipper.upload_backlog()).await.map_err(late)?
+}

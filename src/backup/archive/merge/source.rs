@@ -1,0 +1,130 @@
+//! Finds the parts of the archive that a merge reads.
+
+use crate::backup::archive::base::Manifest;
+use crate::backup::archive::chain::{Chain, Clones};
+use crate::backup::archive::decide::losses::{cut_off, log_start};
+use crate::backup::archive::error::ArchiveError;
+use crate::backup::archive::history::History;
+use crate::backup::archive::marks::{Dismissal, Mark};
+use crate::backup::archive::names::Point;
+use crate::backup::archive::plan::{Leg, Limit};
+use crate::backup::archive::record::Reason;
+use crate::backup::archive::storage::{Storage, blocking};
+use crate::backup::archive::time::Moment;
+use crate::backup::archive::tree::{Node, Tree};
+use crate::backup::archive::write_count::{WriteCounter, archived_end};
+use crate::backup::dump;
+
+/// A larger base backup is assumed to contain objects.
+const EMPTY_BASE_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// The stranded writes of a history, up to the first gap in its log.
+pub(in crate::backup::archive) struct StrandedLog {
+    pub(crate) leg: Leg,
+    /// Whether the history is not known to have any later write.
+    pub(crate) is_complete: bool,
+}
+
+impl StrandedLog {
+    /// Returns `None` if `own` lacks no write of `node`.
+    pub(crate) async fn find(
+        storage: &Storage,
+        tree: &Tree,
+        own: &Node,
+        node: &Node,
+    ) -> Result<Option<Self>, ArchiveError> {
+        let (id, cuts, mut counter) = (node.id, cut_off(tree, own), WriteCounter::default());
+        let cut_of = |wanted: &Node| cuts.iter().find(|(node, _)| node.id == wanted.id).map(|(_, cut)| *cut);
+        let Some(cut) = cut_of(node) else {
+            return Err(ArchiveError::Refused(format!(
+                "this server has not replaced history {id:016x}. Use the ID that `ombak status` reports with the \
+                 stranded writes. At a fork, first run `ombak promote --force` on the server that you want to keep"
+            )));
+        };
+        if counter.stranded(storage, node, cut).await?.is_none() {
+            return Ok(None);
+        }
+        // The store forgets a remove once it is applied, so the writes that it covers must be merged before it.
+        for ancestor in tree.ancestry(node).skip(1).collect::<Vec<_>>().into_iter().rev() {
+            if let Some(cut) = cut_of(ancestor)
+                && counter.stranded(storage, ancestor, cut).await?.is_some()
+            {
+                return Err(ArchiveError::Refused(format!(
+                    "history {id:016x} continues history {:016x}, which also has stranded writes: merge or dismiss \
+                     that history first",
+                    ancestor.id
+                )));
+            }
+        }
+        let history = History::new(storage.clone(), id);
+        let after = match cut {
+            Some(cut) => cut,
+            None => empty_start(&history, tree, own, node).await?.ok_or_else(|| {
+                ArchiveError::Refused(format!(
+                    "the archive does not show which writes of history {id:016x} this server lacks, so a merge could \
+                     bring back deleted data. Restore that history with `ombak restore --history`, copy what you need, \
+                     and then run `ombak archive dismiss --history {id:016x}`"
+                ))
+            })?,
+        };
+        let end = archived_end(storage, node).await?.max(node.known_end());
+        let leg = leg_between(&history, after, end).await?;
+        Ok(Some(Self { is_complete: leg.end().position >= end && !node.has_unarchived_primary(), leg }))
+    }
+
+    /// Ends the reports about these writes. The primary must have archived them in its own history.
+    pub(crate) async fn mark_merged(&self) -> Result<(), ArchiveError> {
+        let end = self.leg.end().position;
+        self.leg.history.mark(Mark::Dismissed(Dismissal { archived_end: end, known_end: end.max(1) })).await
+    }
+}
+
+/// The start of the log of a second database that began empty beside `own`. All its data is in that log.
+async fn empty_start(history: &History, tree: &Tree, own: &Node, node: &Node) -> Result<Option<u64>, ArchiveError> {
+    let is_later = tree.ancestry(own).any(|it| it.record.began < node.record.began);
+    let began_empty = matches!(node.record.reason, Reason::New | Reason::Empty);
+    let Some(&base) = node.folder.bases.first().filter(|_| is_later && began_empty) else { return Ok(None) };
+    let manifest = Manifest::get(history, base).await?;
+    if manifest.size_bytes > EMPTY_BASE_BYTES_MAX as u64 {
+        return Ok(None);
+    }
+    let reader = manifest.open(history, base);
+    let verified = blocking(move || Ok(dump::verify(reader, EMPTY_BASE_BYTES_MAX))).await;
+    let summary = verified.map_err(|error| ArchiveError::Refused(error.to_string()))??;
+    Ok(summary.has_no_data().then_some(base.position))
+}
+
+/// The log that `own` has and `other` lacks, and whether all of it is in the archive.
+pub(super) async fn concurrent_log(
+    storage: &Storage,
+    tree: &Tree,
+    own: &Node,
+    other: &Node,
+) -> Result<(Vec<Leg>, bool), ArchiveError> {
+    let (mut legs, mut is_complete, mut until) = (Vec::new(), own.is_archived(), archived_end(storage, own).await?);
+    for node in tree.ancestry(own).collect::<Vec<_>>() {
+        if node.id == other.id {
+            return Ok((legs, is_complete));
+        }
+        let fork = tree.ancestry(other).filter_map(|it| it.record.parent).find(|branch| branch.history == node.id);
+        let after = fork.map_or(log_start(node), |branch| branch.point.position);
+        let leg = leg_between(&History::new(storage.clone(), node.id), after, until).await?;
+        is_complete &= leg.end().position >= until;
+        legs.push(leg);
+        if fork.is_some() {
+            return Ok((legs, is_complete));
+        }
+        until = node.record.parent.map_or(0, |branch| branch.point.position);
+    }
+    Ok((legs, false))
+}
+
+/// The leg ends early if the log has a gap.
+async fn leg_between(history: &History, after: u64, until: u64) -> Result<Leg, ArchiveError> {
+    let listed = history.segments(after).await?;
+    let first = listed.iter().min_by_key(|segment| (segment.first, segment.end.run));
+    let run = first.map_or(0, |first| if first.first <= after { first.end.run } else { first.parent });
+    let from = Point { position: after, time: Moment::default(), run };
+    let chain = Chain::follow(from, listed, &mut Clones::default());
+    Ok(Leg::new(history, from, &chain, Limit { time: Moment::MAX, position: until }))
+}
