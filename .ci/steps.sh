@@ -124,12 +124,15 @@ case $1 in
     whole-long) whole 180 --skip failover:: --skip datacenters:: ;;
     whole) whole 30 --skip failover:: --skip datacenters:: ;;
     # The last episode runs to its end, so this takes about 40 s. tests/long.sh has the upgrade from earlier releases.
-    failover) OMBAK_WHOLE_SECONDS=${OMBAK_WHOLE_SECONDS:-30} cargo_test --test whole -- failover::{random_schedules,failover_and_failback} ;;
-    failovers) OMBAK_WHOLE_FAILOVERS=${OMBAK_WHOLE_FAILOVERS:-30} cargo_test --test whole -- failover::{random_schedules,a_restore_that_misses} ;;
+    failover) OMBAK_WHOLE_SECONDS=${OMBAK_WHOLE_SECONDS:-30} cargo_test --test whole -- failover::{random_schedules,failover_and_failback,merges_after} ;;
+    failovers) OMBAK_WHOLE_FAILOVERS=${OMBAK_WHOLE_FAILOVERS:-30} cargo_test --test whole -- failover::{random_schedules,a_restore_that_misses,a_mistaken,failovers_,merges_after} ;;
     failover-minio)
         install_from_conda minio minio-server
         OMBAK_WHOLE_FAILOVERS=${OMBAK_WHOLE_FAILOVERS:-3} tests/support/with_minio.sh \
             tests/support/cargo_test.sh --test whole -- failover::{random_schedules,failover_and_failback} ;;
+    failover-garage)
+        install_from_conda garage garage
+        tests/support/with_garage.sh tests/support/cargo_test.sh --test whole -- failover::{failover_and_failback,merges_after} ;;
     datacenters) in_datacenters datacenters::partitions_lose_nothing ;;
     datacenters-operations)
         in_datacenters datacenters::{cut_off,operations}:: --skip an_earlier_release --skip a_lost_datacenter

@@ -11,6 +11,8 @@ data:
   # Put AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION in a Secret named ombak-archive.
   # OMBAK_ARCHIVE_URL: s3://my-bucket/ombak
   # OMBAK_ARCHIVE_RESTORE_IF_EMPTY: "true"
+  # Every installation has the host name ombak-0, so give each one that uses this archive its own name.
+  # OMBAK_ARCHIVE_SERVER_NAME: east
 ---
 apiVersion: v1
 kind: Service

@@ -95,6 +95,13 @@ groups:
         annotations:
           summary: "The standby {{ $labels.instance }} is {{ $value | humanizeDuration }} behind its archive."
 
+      - alert: OmbakArchivePrimarySilent
+        expr: ombak_archive_primary_silence_seconds > 60
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The primary of {{ $labels.instance }} has been silent for {{ $value | humanizeDuration }}."
+
       - alert: OmbakReplaced
         expr: ombak_archive_replaced == 1
         labels: {severity: warning}

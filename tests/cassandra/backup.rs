@@ -165,3 +165,30 @@ fn after_a_gap_a_standby_equals_its_primary_keeps_following_and_is_promoted() {
     done(&mut standby.connect(), &update_with("sets", "large", set(&[], &[&text(&large[0])]), &context));
     assert!(members(&standby, "large").0 == large[1..]);
 }
+
+#[test]
+fn a_promoted_standby_merges_stranded_writes_and_counts_a_retry_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let [first, keyspace] = ["first", "keyspace"].map(|name| dir.path().join(name));
+    let url = format!("file://{}/archive", dir.path().display());
+    let env = [("OMBAK_ARCHIVE_URL", &url[..]), ("OMBAK_ARCHIVE_INTERVAL_MS", "1h")];
+    let primary = start_embedded_with(&first, &env);
+    make(&primary, 0..50);
+    stop(primary);
+    let primary = start_embedded_with(&first, &env);
+    let mut standby = Server::start_on(&keyspace, &[("OMBAK_STANDBY_OF_ARCHIVE", &url)]);
+    standby.warnings();
+    make(&primary, 50..200);
+    assert_eq!(["a", "b", "c"].map(|key| increment(&primary, key)), [1, 2, 3]);
+    drop(primary);
+    standby.printed(&["promote"]);
+    assert_eq!(increment(&standby, "b"), 1);
+
+    let mut primary = start_embedded_with(&first, &env);
+    primary.warnings();
+    wait_until_shipped(&primary);
+    let merged = standby.printed(&["archive", "merge", "--history", &history_of(&primary)]);
+    assert!(merged.contains(" 1 already present, 0 skipped"), "{merged}");
+    assert_eq!((State::of(&standby), increment(&standby, "c")), (State::after(200), 3));
+    wait_until("the warning clears", || standby.ombak(&["status"]).status.success());
+}

@@ -212,6 +212,14 @@ impl Server {
         text(&output.stdout)
     }
 
+    /// The output of `ombak status`, which must exit with the code for a problem.
+    #[track_caller]
+    pub fn failing_status(&self) -> String {
+        let output = self.ombak(&["status"]);
+        assert_eq!(output.status.code(), Some(3), "{output:?}");
+        text(&output.stdout)
+    }
+
     #[track_caller]
     pub fn create_type(&self, name: &str, props: &str) {
         self.printed(&["bucket-type", "create", name, &format!(r#"{{"props":{props}}}"#)]);

@@ -204,7 +204,8 @@ impl Conductor<'_> {
     fn finish(&mut self, fills_disk: bool) {
         let place = self.round.place().unwrap();
         (0..self.servers.len()).for_each(|number| self.end_server(number, End::Stop, false));
-        let is_expected = |error: &str| fills_disk || self.round.deleted_files.explain(error);
+        let is_disk_full = |error: &str| crate::disk::FULL_MESSAGES.iter().any(|text| error.contains(text));
+        let is_expected = |error: &str| (fills_disk && is_disk_full(error)) || self.round.deleted_files.explain(error);
         let is_fault = |line: &&str| line.contains("panicked") || line.contains(" ERROR ") && !is_expected(line);
         assert_eq!(fs::read_to_string(&self.log).unwrap().lines().find(is_fault), None);
         if SETTINGS.is_shared {

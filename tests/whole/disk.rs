@@ -11,6 +11,9 @@ use std::time::Duration;
 
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
+/// Every error that a full disk causes contains one of these.
+pub const FULL_MESSAGES: [&str; 2] = ["disk is full", "No space left on device"];
+
 const INSIDE: &str = "OMBAK_WHOLE_IN_NAMESPACE";
 
 /// The size of the disk while nobody fills it. Only what is used takes memory.

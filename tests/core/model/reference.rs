@@ -11,7 +11,7 @@ use ombak::domain::datatype::{
 use ombak::domain::dot::{ActorId, Dot, Time};
 use ombak::domain::hll::Sketch;
 
-use crate::model::history::{Attempt, Reading};
+use super::history::{Attempt, Reading};
 
 /// All requests at all replicas. A replica is the set of requests that it has seen.
 #[derive(Clone, Debug, Default)]

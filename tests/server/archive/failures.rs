@@ -15,7 +15,7 @@ use crate::support::{Server, after_shell, http_get, serve, sized, text, wait_unt
 
 fn wait_for_problem(server: &Server, problem: &str) {
     let has_it = |line: &str| line.starts_with("archive: PROBLEM: ") && line.contains(problem);
-    wait_until(problem, || server.printed(&["status"]).lines().any(has_it));
+    wait_until(problem, || super::status(server).lines().any(has_it));
 }
 
 #[test]

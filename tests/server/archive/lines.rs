@@ -162,16 +162,14 @@ fn stranded_writes_are_reported_restored_and_dismissed() {
     let primary = site.archiving_standby("primary");
     wait_for_status(&primary, "does not become a standby");
     assert_eq!(State::of(&primary), State::after(3));
-    let advice = |retention: &str| {
-        let mut command = site.command("none");
-        command.env("OMBAK_ARCHIVE_RETENTION_MS", retention).args(["archive", "status", "--url", &site.url]);
-        text(&command.output().unwrap().stdout)
-    };
-    assert!(advice("1s").contains("do not delete: its stranded writes"));
+    stop(standby);
+    let standby = site.standby("standby", &[("OMBAK_ARCHIVE_URL", &site.url), ("OMBAK_ARCHIVE_RETENTION_MS", "1s")]);
+    let passes = || site.s3.requests(&["list-type", &old, "parts"]).len();
+    let before = passes();
+    wait_until("retention has examined the old history many times", || passes() > before + 24);
+    assert_eq!(site.restored(&["--history", &old]), State::after(3));
     succeeded(site.archive(&["dismiss", "--history", &old]));
-    let recent = advice("1h");
-    assert!(recent.contains("do not delete: it restores times") && recent.contains("no base backup older"), "{recent}");
-    wait_until("the old history can be deleted", || advice("1s").contains("can be deleted"));
+    wait_until("the old history is pruned", || site.histories()[0]["pruned"] == true);
     make(&standby, 0..2);
     [&standby, &other].into_iter().for_each(|server| wait_until_healthy_with(server, 2));
     ignore_warnings([primary, standby, other]);

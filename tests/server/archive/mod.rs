@@ -12,6 +12,8 @@ mod full_disk;
 mod health;
 mod legacy;
 mod lines;
+mod merge;
+mod mistakes;
 mod mounts;
 mod resync;
 mod runbooks;
@@ -31,7 +33,7 @@ use tempfile::TempDir;
 use self::s3::{BUCKET, KEY_ID, S3, SECRET};
 use crate::archives::{State, files, history_of, stop};
 use crate::dumps::{embedded, succeeded};
-use crate::support::{Env, Server, serve, sized, text, wait_until};
+use crate::support::{Env, Server, http_get, serve, sized, text, wait_until};
 
 /// An archive, and a place for data directories.
 struct Site {
@@ -170,4 +172,15 @@ fn wait_for_status(server: &Server, expected: &str) {
         found if found.contains(expected) => Ok(()),
         found => Err(found),
     });
+}
+
+fn writez<const N: usize>(servers: [&Server; N]) -> [u16; N] {
+    servers.map(|server| http_get(server.http.unwrap(), "/writez", &[]).0)
+}
+
+fn lose_volume(mut server: Server) {
+    let dir = server.data_dir.clone();
+    server.warnings();
+    stop(server);
+    std::fs::remove_dir_all(dir).unwrap();
 }

@@ -51,7 +51,8 @@ fn a_new_archive_url_is_created_and_leaves_a_gap_only_in_the_old_archive() {
     stop(server);
     let last_segment = files(&log).pop().unwrap();
     let site = Site { url: format!("{}-moved", site.url), ..site };
-    let server = site.primary("data", &[]);
+    let mut server = site.primary("data", &[]);
+    server.expect_warning("former archive");
     wait_until_shipped(&server);
     assert_eq!((metric(&server, "gaps_total"), site.restored(&[])), (Some(0.0), State::after(10)));
     make(&server, 10..20);
@@ -121,7 +122,7 @@ fn a_backlog_that_overflows_while_the_mount_is_missing_is_reported_as_a_gap() {
     assert!(server.warnings().iter().any(|line| line.contains("it has reached archive_backlog_bytes_max")));
     server.kill();
     let mut server = site.primary("data", &[]);
-    assert!(server.printed(&["status"]).contains("it has a gap until its next base"));
+    assert!(server.failing_status().contains("it has a gap until its next base"));
     server.warnings();
 }
 

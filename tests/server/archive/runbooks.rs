@@ -5,11 +5,11 @@ use std::fs;
 use std::path::Path;
 
 use super::s3::Fault;
-use super::{Site, status, wait_for_status};
+use super::{Site, lose_volume, status, wait_for_status, writez};
 use crate::archives::{State, history_of, make, now, stop, wait_until_followed, wait_until_shipped};
 use crate::documents::{BACKUP_RUNBOOK, FAILOVER_RUNBOOK, path};
 use crate::examples::{Block, blocks, expect_output};
-use crate::support::{Server, http_get, text, unconfigured, wait_until};
+use crate::support::{Server, text, unconfigured, wait_until};
 
 /// Example values on the pages, which a reader replaces.
 const SINCE: &str = "2030-01-31T14:00:00Z";
@@ -79,12 +79,6 @@ impl Runbook {
     }
 }
 
-fn lose_volume(server: Server) {
-    let dir = server.data_dir.clone();
-    stop(server);
-    fs::remove_dir_all(dir).unwrap();
-}
-
 fn add_visits(server: &Server, user: &str, count: u64) {
     server.printed(&["update", "maps/users", user, &format!(r#"{{"update": {{"visits_counter": {count}}}}}"#)]);
 }
@@ -96,10 +90,6 @@ fn visits(server: &Server) -> Vec<String> {
         format!("{}={}", object["key"].as_str().unwrap(), object["value"]["visits_counter"])
     };
     server.printed(&["export", "maps/users"]).lines().map(describe).collect()
-}
-
-fn writez<const N: usize>(servers: [&Server; N]) -> [u16; N] {
-    servers.map(|server| http_get(server.http.unwrap(), "/writez", &[]).0)
 }
 
 #[track_caller]
@@ -194,11 +184,11 @@ fn the_failover_runbook_keeps_every_write() {
     make(&first, 30..40);
     wait_until_healthy(&[&first, &second], 40);
 
-    // The primary dies with one write that it could not archive.
+    // The primary dies with writes that it could not archive.
     wait_until_followed(&first, &second);
     let old = history_of(&first);
     link.set(Fault::Refuses);
-    book.replace(SINCE, &now());
+    add_visits(&first, "alice", 10);
     add_visits(&first, "bob", 5);
     first.kill();
     book.run("second", "ombak promote\n");
@@ -209,10 +199,9 @@ fn the_failover_runbook_keeps_every_write() {
     wait_for_status(&second, &format!("stranded in history {old}"));
     wait_for_status(&first, "does not become a standby");
     book.replace(HISTORY, &old);
-    let listed = book.run("second", "archive log");
-    assert!(listed.contains("\tupdate\tbob\t") && !listed.contains("alice"), "{listed}");
-    book.run("second", "archive dismiss");
-    assert_eq!(visits(&second), ["alice=2", "bob=5"]);
+    let listed = book.run("second", "archive merge");
+    assert!(listed.starts_with("merge\tmaps/users\talice\nmerge\tmaps/users\tbob\n"), "{listed}");
+    assert_eq!(visits(&second), ["alice=12", "bob=5"]);
     lose_volume(first);
     let first = book.start("first");
     wait_until_healthy(&[&first, &second], 40);
@@ -229,6 +218,6 @@ fn the_failover_runbook_keeps_every_write() {
     wait_until("only the chosen server accepts writes", || writez([&moved, &second, &first]) == [200, 503, 503]);
     make(&moved, 50..60);
     wait_until_healthy(&[&moved, &first], 60);
-    assert_eq!(visits(&first), ["alice=2", "bob=5"]);
+    assert_eq!(visits(&first), ["alice=12", "bob=5"]);
     book.expect_end();
 }

@@ -141,7 +141,8 @@ fn a_standby_that_lacks_writes_says_so_and_stops_no_primary() {
     make(&primary, 0..20);
     let (standby, other) = (site.standby("standby", &[]), site.standby("other", &[]));
     stop(primary);
-    let unarchived = site.start("primary", &[]);
+    let mut unarchived = site.start("primary", &[]);
+    unarchived.expect_warning("former archive");
     make(&unarchived, 20..30);
     stop(unarchived);
     site.s3.set(Fault::HangsFor("PUT", "/parts/"));

@@ -111,7 +111,8 @@ fn an_incomplete_log_is_reported() {
     let segment = files(&site.pieces).into_iter().rfind(|file| file.to_str().unwrap().contains("/log/")).unwrap();
     std::fs::write(segment, "damage").unwrap();
     let damaged = site.archive(&["log", "b", "--json"]);
-    assert!(serde_json::from_slice::<Json>(&damaged.stdout).is_err());
+    let partial: Json = serde_json::from_slice(&damaged.stdout).unwrap();
+    assert!(writes(&partial)[0] == "put first" && partial["error"].is_string() && partial["to"].is_null(), "{partial}");
     expect_refusal(damaged, "damaged");
 }
 

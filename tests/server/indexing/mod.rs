@@ -1,6 +1,6 @@
 //! The rules and limits of search indexes, and how they follow the embedded store and its copies.
 
-mod any_store;
+pub mod any_store;
 mod arbitrary_maps;
 mod consistent;
 mod problems;
@@ -221,7 +221,7 @@ fn large_sets_are_part_of_a_build_and_are_not_lost_in_a_crash() {
 #[test]
 fn with_relaxed_durability_a_write_is_synced_before_it_is_found() {
     let server = &indexing(Server::start_with(&[("OMBAK_DURABILITY", "relaxed:5000")]), "maps/b");
-    let status = || serde_json::from_str::<Json>(&server.printed(&["status", "--json"])).unwrap();
+    let status = || serde_json::from_slice::<Json>(&server.ombak(&["status", "--json"]).stdout).unwrap();
     let syncs = || status()["metrics"]["ombak_store_syncs_total"].as_u64().unwrap();
     let before = syncs();
     for number in 0..10 {
@@ -240,7 +240,7 @@ fn an_index_that_cannot_be_written_says_so_holds_up_no_write_and_recovers() {
     attach(server, "maps/b", "i");
     write(server, "maps/b", "k", "v");
     wait_until("it has failed", || count(server).unwrap_err().contains("cannot be updated"));
-    assert!(server.printed(&["status"]).contains("search index i: PROBLEM: it cannot be updated"));
+    assert!(server.failing_status().contains("search index i: PROBLEM: it cannot be updated"));
     assert!(metric(server, "ready") == 0.0 && metric(server, "lag_seconds") > 0.0);
     fs::remove_file(folder).unwrap();
     wait_until("it has recovered", || count(server) == Ok(1) && metric(server, "lag_seconds") == 0.0);

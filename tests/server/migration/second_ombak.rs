@@ -214,3 +214,27 @@ fn the_source_may_want_tls_and_a_login_that_can_only_read() {
     assert_eq!(exported(&target, &[])[0]["siblings"][0]["value"], "secret");
     source.warnings();
 }
+
+#[test]
+fn following_removes_only_objects_that_came_from_the_same_source() {
+    let [first, second] =
+        [["a", "b", "c"], ["x", "y", "z"]].map(|keys| source_with(keys.into_iter().map(|key| line("maps", key, 1))));
+    let (server, follow) = (Server::start(), "--type maps --follow --passes 1");
+    let keys = || server.printed(&["keys", "maps/b"]).replace('\n', "");
+    imported(&server, first.address, "--type maps", 0);
+    imported(&server, second.address, "--type maps", 0);
+    second.printed(&["del", "maps/b", "x"]);
+    let (problems, summary) = imported(&server, second.address, follow, INCOMPLETE);
+    assert!(problems.concat().contains("--same-source") && summary.contains("3 from another source"), "{summary}");
+    assert_eq!(keys(), "abcyz");
+
+    // Another node of the first cluster takes over the objects that it has.
+    let node = gate(first.address, Arc::new(AtomicI64::new(i64::MAX)), mpsc::channel().0);
+    for (deleted, left) in [("a", "abcyz"), ("b", "acyz")] {
+        first.printed(&["del", "maps/b", deleted]);
+        imported(&server, node, follow, INCOMPLETE);
+        assert_eq!(keys(), left);
+    }
+    imported(&server, node, &format!("{follow} --same-source"), 0);
+    assert_eq!(keys(), "c");
+}

@@ -55,17 +55,27 @@ pub struct Deployment {
     dir: TempDir,
 }
 
+/// Replaces the URL that a directory remembers from its recording. Otherwise, the server would report a changed URL.
+fn relocate_archive(data_dir: &std::path::Path, url: &str) {
+    let path = data_dir.join("backlog/HISTORY");
+    let content = std::fs::read_to_string(&path).unwrap_or_default();
+    if let Some(recorded) = content.split('"').find(|text| text.starts_with("file://")) {
+        std::fs::write(path, content.replace(recorded, url)).unwrap();
+    }
+}
+
 impl Deployment {
     /// Without `clock`, the servers use the real time.
     pub fn unpack(fixtures: String, snapshot: &str, clock: Option<&ShiftedClock>) -> Self {
         let dir = tempfile::tempdir().unwrap();
         unpack(&fixtures, &format!("{snapshot}.tar.gz"), dir.path());
+        let archive_url = format!("file://{}/archive", dir.path().display());
         for data_dir in ["primary/data", "standby/data"].map(|name| dir.path().join(name)) {
             if is_embedded(&data_dir) {
                 make_original(&data_dir);
+                relocate_archive(&data_dir, &archive_url);
             }
         }
-        let archive_url = format!("file://{}/archive", dir.path().display());
         Self { fixtures, archive_url, clock: clock.map(|clock| clock.env.clone()).unwrap_or_default(), dir }
     }
 

@@ -134,6 +134,11 @@ fn stranded_writes_of_a_release_are_reported_and_both_servers_keep_their_data() 
         let mut former_primary = deployment.start("primary", &deployment.archiving());
         deployment.play(&mut former_primary, "former-primary");
         expect_replaced(&mut former_primary);
+
+        let merge = || text(&promoted.ombak(&["archive", "merge", "--history", &histories(&deployment)[0]]).stdout);
+        let (before, first, after) = (promoted.printed(&["export"]), merge(), promoted.printed(&["export"]));
+        assert!(first.contains("PLACEHOLDER") && after != before, "{first}");
+        assert!(merge().contains(" 0 merged") && promoted.printed(&["export"]) == after);
     }
 }
 

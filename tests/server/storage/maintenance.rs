@@ -88,7 +88,7 @@ fn a_damaged_table_is_named_stops_no_writes_and_is_repaired() {
     let damaged = read_all(&mut connection);
     assert!((1..=5).contains(&damaged.iter().filter(|read| **read != Ok(true)).count()));
     assert!(damaged.iter().all(|read| read.as_ref().map_or_else(|error| error.contains(&table), |is_found| *is_found)));
-    assert!(server.printed(&["status"]).contains(&format!("\n{table} is damaged")));
+    assert!(server.failing_status().contains(&format!("\n{table} is damaged")));
     assert!(
         http_get(server.http.unwrap(), "/metrics", &[])
             .1

@@ -47,6 +47,7 @@ EXPECTED = {
     ("OmbakArchiveGap", "archived"),
     ("OmbakArchiveFailing", "follower"),
     ("OmbakArchiveStandbyBehind", "follower"),
+    ("OmbakArchivePrimarySilent", "follower"),
     ("OmbakReplaced", "replaced"),
     ("OmbakArchiveStale", "follower"),
     ("OmbakArchiveStale", "replaced"),

@@ -41,6 +41,7 @@ pub struct Episode {
     pub may_be_destroyed: Vec<Period>,
     pub may_have_gap: bool,
     pub has_new_history: bool,
+    pub has_restored_dump: bool,
     /// The primary was restored to a new path, and the restore may have missed a segment that was still in flight.
     pub may_be_side_branch: bool,
     /// After a failed promotion, the operator repairs the cluster before doing anything else.
@@ -174,6 +175,7 @@ impl Cluster {
         self.end(index, End::Stop);
         self.delete_directory(index);
         trace("restore the dump");
+        self.episode.has_restored_dump = true;
         self.primary().run(&["restore", "--from", dump.to_str().unwrap()]);
     }
 

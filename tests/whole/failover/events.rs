@@ -8,12 +8,12 @@ use fastrand::Rng;
 
 use super::cluster::{Cluster, Failover, trace};
 use super::link::Fault;
-use super::node::BACKLOG_BYTES_MAX;
+use super::node::{BACKLOG_BYTES_MAX, Node};
 use crate::clients::json;
 use crate::clients::pbc::Pbc;
 use crate::conductor::End;
 use crate::requests::{delete, put};
-use crate::support::wait_until;
+use crate::support::{http_get, wait_until};
 
 /// An event with its relative frequency.
 type Event = (usize, fn(&mut Cluster, &mut Rng));
@@ -30,6 +30,9 @@ const OPERATIONS: &[Event] = &[
     (1, replace_primary_with_restore),
     (1, drill),
     (1, undo),
+    (1, start_without_archive),
+    (1, forget_standby_key),
+    (1, start_standby_in_place_of_primary),
 ];
 
 /// Runs one or two operations, with faults before, between and after them.
@@ -223,6 +226,7 @@ fn drill(cluster: &mut Cluster, random: &mut Rng) {
     wait_until("the drill reports that it is not the primary", || {
         copy.program.is_legacy || copy.status().has_problem()
     });
+    assert!(copy.program.is_legacy || !passes_writez(&copy), "a drill passes /writez");
     copy.end(any_end(random));
 }
 
@@ -259,4 +263,73 @@ fn undo(cluster: &mut Cluster, random: &mut Rng) {
     let objects = keys.map(|key| json::parse(cluster.primary().run(&["get", "default/b", &key]).as_bytes()));
     let values = objects.map(|object| object["siblings"][0]["value"].clone());
     assert_eq!(values, ["old", "new"], "the undo gave wrong values");
+}
+
+fn passes_writez(node: &Node) -> bool {
+    http_get(node.place().http, "/writez", &[]).0 == 200
+}
+
+/// Whether nothing has happened in this episode that could hide the effect of a mistake.
+fn is_undisturbed(cluster: &Cluster) -> bool {
+    let is_healthy = |node: &Node| node.is_running() && !node.link.was_faulty() && !node.is_disk_full();
+    cluster.nodes.iter().all(is_healthy) && is_restorable(cluster) && !cluster.episode.has_new_history
+}
+
+/// Restarts the primary without its archive. No standby may trust the earlier clean stop.
+pub fn start_without_archive(cluster: &mut Cluster, random: &mut Rng) {
+    let Some(standby) = any_standby(cluster, random).filter(|_| is_undisturbed(cluster)) else { return };
+    trace("start the primary without its archive");
+    cluster.wait_until_archived();
+    let index = cluster.primary;
+    cluster.end(index, End::Stop);
+    cluster.nodes[index].start(&[]);
+    cluster.episode.may_have_gap = true;
+    assert!(cluster.accepts_write(index));
+    assert!(!cluster.nodes[standby].try_run(&["promote", "--lossless"]).is_success, "there are two primaries");
+    wait_until("all servers report the change", || cluster.nodes.iter().all(|node| !node.status().is_success));
+    cluster.primary().run(&["archive", "leave"]);
+    cluster.primary().run(&["status"]);
+    cluster.end(index, any_end(random));
+    cluster.start(index);
+    cluster.wait_until_archived();
+}
+
+/// Starts a new standby without `standby_of_archive`, and then ends that second database.
+pub fn forget_standby_key(cluster: &mut Cluster, _: &mut Rng) {
+    if !is_undisturbed(cluster) {
+        return;
+    }
+    trace("start a second database");
+    let mut second = cluster.spare_node();
+    second.start(&[("OMBAK_ARCHIVE_URL", &cluster.archive.url)]);
+    assert!(!passes_writez(&second), "a second database passes /writez");
+    let primary = cluster.primary();
+    wait_until("the primary reports the conflict", || primary.metric("conflict") == Some(1.0));
+    assert!(passes_writez(primary), "a second database has taken the primary's clients away");
+    second.end(End::Stop);
+    let warning = primary.try_run(&["promote", "--force"]).stderr;
+    primary.run(&["archive", "merge", "--history", &warning.split_once("of history ").expect(&warning).1[..16]]);
+}
+
+/// Starts a new standby with the host name and path of the stopped first primary.
+pub fn start_standby_in_place_of_primary(cluster: &mut Cluster, random: &mut Rng) {
+    if !is_undisturbed(cluster) || cluster.failovers > 0 {
+        return;
+    }
+    trace("start a standby with the primary's host name and path");
+    cluster.end(cluster.primary, any_end(random));
+    let (mut namesake, url) = (cluster.spare_node(), &cluster.archive.url[..]);
+    namesake.data_dir = cluster.primary().data_dir.clone();
+    let aside = namesake.data_dir.with_extension("aside");
+    fs::rename(&namesake.data_dir, &aside).unwrap();
+    namesake.start(&[
+        ("OMBAK_ARCHIVE_URL", url),
+        ("OMBAK_STANDBY_OF_ARCHIVE", url),
+        ("OMBAK_ARCHIVE_RESTORE_IF_EMPTY", "true"),
+    ]);
+    assert!(namesake.is_standby(), "a standby became the primary without a promotion");
+    namesake.end(End::Stop);
+    fs::remove_dir_all(&namesake.data_dir).unwrap();
+    fs::rename(aside, &namesake.data_dir).unwrap();
+    cluster.start(cluster.primary);
 }

@@ -7,7 +7,12 @@ use super::load::Acknowledged;
 use super::node::Node;
 use crate::clients::json;
 use crate::conductor::End;
+use crate::disk::FULL_MESSAGES;
 use crate::support::{http_get, wait_until};
+
+/// The other invariants check that these errors are justified.
+const EXPECTED_ERRORS: [&str; 3] =
+    ["a standby was promoted", "stranded in an earlier history", "the archive has a gap"];
 
 /// Ends all faults, checks the invariants, and leaves a healthy cluster under load.
 pub fn check(cluster: &mut Cluster) {
@@ -17,17 +22,19 @@ pub fn check(cluster: &mut Cluster) {
     only_the_primary_accepts_writes(cluster);
     cluster.load.pause();
     let writes = cluster.load.writes_in(cluster.primary().place());
-    losses_are_permitted_and_reported(cluster, &writes);
+    let stranded = losses_are_permitted_and_reported(cluster, &writes);
     cluster.wait_until_archived();
     let contents = export(cluster.primary());
     for index in cluster.others() {
         standby_converges(cluster, index, &writes, &contents);
     }
     expect_same(&export(&cluster.restore(&[])), &contents).expect("a restore equals the primary");
-    no_problem_remains(cluster);
+    let writes = stranded_writes_are_merged(cluster, writes, &stranded);
     archive_is_sound(cluster);
     for node in &cluster.nodes {
-        assert_eq!(node.log().lines().find(|line| line.contains("panicked")), None);
+        let is_expected = |line: &str| EXPECTED_ERRORS.iter().chain(&FULL_MESSAGES).any(|text| line.contains(text));
+        let is_fault = |line: &&str| line.contains("panicked") || (line.contains(" ERROR ") && !is_expected(line));
+        assert_eq!(node.log().lines().find(is_fault), None);
     }
     (cluster.replicated, cluster.episode) = (writes, Episode::default());
     cluster.load.resume();
@@ -48,6 +55,7 @@ fn resolve_permitted_side_branch(cluster: &mut Cluster) {
         trace("force the promotion of the side branch");
         primary.run(&["promote", "--force"]);
         wait_until("the missed writes are reported as stranded", || !stranded_histories(primary).is_empty());
+        cluster.failovers += 1;
     }
 }
 
@@ -62,7 +70,8 @@ fn only_the_primary_accepts_writes(cluster: &Cluster) {
     }
 }
 
-fn losses_are_permitted_and_reported(cluster: &Cluster, writes: &BTreeSet<u64>) {
+/// Returns the acknowledged writes that are stranded.
+fn losses_are_permitted_and_reported(cluster: &Cluster, writes: &BTreeSet<u64>) -> BTreeSet<u64> {
     assert_eq!(cluster.replicated.difference(writes).count(), 0, "writes that all servers had are lost");
     let is_in = |periods: &[Period], write: &Acknowledged| periods.iter().any(|period| period.contains(write));
     let mut lost = cluster.load.take_acknowledged();
@@ -74,8 +83,9 @@ fn losses_are_permitted_and_reported(cluster: &Cluster, writes: &BTreeSet<u64>) 
         panic!("a write is lost that node {} acknowledged {:.1?} ago", write.node, write.received.elapsed());
     }
     if lost.is_empty() || cluster.has_legacy_node() {
-        return;
+        return BTreeSet::new();
     }
+    let stranded = lost.iter().map(|write| write.number).collect();
     wait_until("the lost writes are reported as stranded, and can be restored", || {
         for history in stranded_histories(cluster.primary()) {
             let mut copy = cluster.spare_node();
@@ -88,9 +98,10 @@ fn losses_are_permitted_and_reported(cluster: &Cluster, writes: &BTreeSet<u64>) 
         }
         if lost.is_empty() { Ok(()) } else { Err(format!("{} writes are missing", lost.len())) }
     });
+    stranded
 }
 
-/// The histories that `status` tells the operator to restore or dismiss, if the metric reports stranded writes too.
+/// The histories that `status` tells the operator to merge or dismiss, if the metric reports stranded writes too.
 fn stranded_histories(node: &Node) -> BTreeSet<String> {
     if node.metric("stranded_writes").is_none_or(|count| count == 0.0) {
         return BTreeSet::new();
@@ -129,16 +140,35 @@ fn standby_converges(cluster: &mut Cluster, index: usize, writes: &BTreeSet<u64>
     }
 }
 
-fn no_problem_remains(cluster: &Cluster) {
+/// Merges or dismisses stranded writes until no problem remains. Returns the writes that all servers then have.
+fn stranded_writes_are_merged(cluster: &Cluster, writes: BTreeSet<u64>, stranded: &BTreeSet<u64>) -> BTreeSet<u64> {
+    let Episode { may_be_stranded, may_be_destroyed, may_have_gap, has_restored_dump, .. } = &cluster.episode;
+    let (primary, mut has_merged, mut has_dismissed) = (cluster.primary(), false, false);
     wait_until("no server reports a problem", || {
-        for history in stranded_histories(cluster.primary()) {
-            let Episode { may_be_stranded, may_be_destroyed, .. } = &cluster.episode;
+        for history in stranded_histories(primary) {
             assert!(may_be_stranded.len() + may_be_destroyed.len() > 0, "{history} is wrongly reported as stranded");
-            trace(format!("dismiss {history}"));
-            cluster.primary().run(&["archive", "dismiss", "--history", &history, "--url", &cluster.archive.url]);
+            let report = primary.try_run(&["archive", "merge", "--history", &history]);
+            trace(format!("merge {history}: {report:?}"));
+            has_merged = true;
+            if !report.is_success && !report.stderr.contains("that history first") {
+                let has_gap = report.stdout.contains(" 0 skipped") && (*may_have_gap || !may_be_destroyed.is_empty());
+                assert!(has_gap || *has_restored_dump, "a merge failed: {report:?}");
+                primary.run(&["archive", "dismiss", "--history", &history, "--url", &cluster.archive.url]);
+                has_dismissed = true;
+            }
         }
         cluster.nodes.iter().all(|node| !node.status().has_problem())
     });
+    if !has_merged && stranded.is_empty() {
+        return writes;
+    }
+    let merged = cluster.load.writes_in(primary.place());
+    assert!(merged.is_superset(&writes), "a merge removed writes");
+    assert!(has_dismissed || merged.is_superset(stranded), "a merge missed stranded writes");
+    for index in cluster.others() {
+        wait_until("a standby has the merged writes", || expect_same(&export(&cluster.nodes[index]), &export(primary)));
+    }
+    merged
 }
 
 /// The archive has no damage, no unexplained gap, and at most one promotion from each history.

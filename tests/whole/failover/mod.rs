@@ -8,7 +8,9 @@ mod events;
 mod invariants;
 mod link;
 mod load;
+mod merges;
 mod node;
+mod proxy;
 #[path = "../../server/archive/s3.rs"]
 #[allow(dead_code, reason = "this test injects its faults in a proxy")]
 mod s3;
@@ -29,7 +31,8 @@ use crate::settings::SETTINGS;
 use crate::support::{PATIENCE, ombak, skip, wait_until};
 
 /// The commands and routes that only these tests use, as [`crate::coverage`] names them.
-pub const USES: &str = "ombak archive log, ombak archive dismiss, route writez";
+pub const USES: &str =
+    "ombak archive log, ombak archive dismiss, ombak archive merge, ombak archive leave, route writez";
 
 const EPISODES_PER_ROUND: usize = 4;
 
@@ -38,7 +41,10 @@ fn tested_program() -> Program {
 }
 
 fn with_cluster(program: &Program, node_count: usize, test: impl FnOnce(&mut Cluster)) {
-    let mut cluster = Cluster::new(program, node_count);
+    run_on(Cluster::new(program, node_count), test);
+}
+
+fn run_on(mut cluster: Cluster, test: impl FnOnce(&mut Cluster)) {
     let result = catch_unwind(AssertUnwindSafe(|| {
         invariants::check(&mut cluster);
         test(&mut cluster);
@@ -90,6 +96,68 @@ fn failover_and_failback_lose_nothing() {
         planned_failover(cluster, 1);
         planned_failover(cluster, 0);
     });
+}
+
+#[test]
+fn failovers_without_conditional_writes_end_under_load() {
+    let cluster = Cluster::new(&tested_program(), 2);
+    cluster.archive.ignore_conditions();
+    run_on(cluster, |cluster| {
+        for to in [1, 0] {
+            // A promotion that waits for a pause would otherwise hang the test.
+            let (load, (finished, finish)) = (cluster.load.clone(), std::sync::mpsc::channel());
+            let watchdog = std::thread::spawn(move || finish.recv_timeout(PATIENCE).inspect_err(|_| load.pause()));
+            cluster.fail_over(&[to], Failover::Planned);
+            let _ = finished.send(());
+            watchdog.join().unwrap().expect("the promotion ends while clients write");
+            invariants::check(cluster);
+        }
+    });
+}
+
+#[test]
+fn failovers_move_pooled_connections_behind_haproxy() {
+    with_cluster(&tested_program(), 2, |cluster| {
+        // Afterwards, both servers can become standbys without a restart, which would change their ports.
+        planned_failover(cluster, 1);
+        let Some(mut pool) = proxy::Pool::start(cluster) else { return skip("haproxy is not installed") };
+        for to in [0, 1] {
+            cluster.fail_over(&[to], Failover::Planned);
+            wait_until("all pooled connections reach the new primary", || pool.write());
+            pool.check_reads();
+            invariants::check(cluster);
+        }
+    });
+}
+
+#[test]
+fn merges_after_unplanned_failovers_equal_the_reference_model() {
+    println!("to repeat this test: {}", SETTINGS.command_for(SETTINGS.seed, "merges_after"));
+    let (failovers, mut random) = (SETTINGS.failovers.max(1), Rng::with_seed(SETTINGS.seed));
+    with_cluster(&tested_program(), 2, |cluster| merges::fail_over_and_merge(cluster, failovers, &mut random));
+    println!("{failovers} failovers with a merge");
+}
+
+fn check_mistake(mistake: fn(&mut Cluster, &mut Rng)) {
+    with_cluster(&tested_program(), 2, |cluster| {
+        mistake(cluster, &mut Rng::with_seed(SETTINGS.seed));
+        invariants::check(cluster);
+    });
+}
+
+#[test]
+fn a_mistaken_start_without_the_archive_allows_no_second_primary() {
+    check_mistake(events::start_without_archive);
+}
+
+#[test]
+fn a_mistaken_second_database_gets_no_clients() {
+    check_mistake(events::forget_standby_key);
+}
+
+#[test]
+fn a_mistaken_name_does_not_make_a_standby_the_primary() {
+    check_mistake(events::start_standby_in_place_of_primary);
 }
 
 fn restore_before_a_segment_arrives(cluster: &mut Cluster, changes_path: bool) {

@@ -25,10 +25,15 @@ pub struct Archive {
     pub url: String,
     address: SocketAddr,
     credentials: [(&'static str, String); 3],
-    _server: Option<(S3, TempDir)>,
+    server: Option<(S3, TempDir)>,
 }
 
 impl Archive {
+    /// Makes the test's own S3 server behave like one without conditional writes.
+    pub fn ignore_conditions(&self) {
+        self.server.iter().for_each(|(s3, _)| s3.set(s3::Fault::IgnoresConditions));
+    }
+
     pub fn create() -> Self {
         let mut server = None;
         let description = std::env::var("OMBAK_TEST_S3").unwrap_or_else(|_| {
@@ -44,7 +49,7 @@ impl Archive {
             url: format!("s3://{bucket}/{}", fastrand::u64(..)),
             address: endpoint.trim_start_matches("http://").parse().expect("an endpoint of the form http://IP:PORT"),
             credentials: credentials.map(|(name, value)| (name, value.to_owned())),
-            _server: server,
+            server,
         }
     }
 }

@@ -77,7 +77,7 @@ pub fn watch(round: &Round) -> u64 {
             assert!(is_right || round.restarts.any_since(began) || round.has_failed(), "an old object reads {read:?}");
 
             let is_ready = is_ready(place)?;
-            let status = place.command(&["status"]).output().unwrap().status.code();
+            let status = status_of_store(place);
             let may_write = round.full_disk.any_since(began) || !matches!(round.phase(), Phase::Alone(_));
             let put = if may_write { probe(place) } else { Ok(()) };
             let said = format!("ready: {is_ready}, the exit code of status: {status:?}, a put: {put:?}");
@@ -95,6 +95,20 @@ pub fn watch(round: &Round) -> u64 {
         });
     }
     looks
+}
+
+/// The exit code of `ombak status`, or 0 if only an archive or a search index has a problem. Neither stops writes.
+fn status_of_store(place: &Place) -> Option<i32> {
+    let output = place.command(&["status"]).output().unwrap();
+    let (code, printed) = (output.status.code(), crate::support::text(&output.stdout));
+    let problems: Vec<_> = printed.lines().filter(|line| line.contains("PROBLEM")).collect();
+    assert!(problems.is_empty() || code == Some(3), "`status` exits with {code:?}:\n{printed}");
+    let is_harmless = |line: &&str| ["archive", "failover", "search index"].iter().any(|name| line.starts_with(name));
+    if printed.starts_with("Ombak") && !problems.is_empty() && problems.iter().all(is_harmless) {
+        Some(0)
+    } else {
+        code
+    }
 }
 
 fn have_writers_waited(before: &Metrics, after: &Metrics) -> bool {

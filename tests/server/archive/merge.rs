@@ -1,0 +1,296 @@
+//! `ombak archive merge`.
+
+use std::process::Output;
+
+use serde_json::{Value as Json, json};
+
+use super::lines::{copy, ignore_warnings};
+use super::{Site, status, wait_for_status};
+use crate::archives::*;
+use crate::dumps::{done, expect_refusal, members, succeeded};
+use crate::indexing::any_store::{indexing, reach};
+use crate::requests::{put, set, update};
+use crate::support::{Env, Server, text, wait_until};
+use crate::v1::{Client, key};
+
+/// Two primaries with a common past.
+struct Fork {
+    winner: Server,
+    loser: Server,
+    history: String,
+    site: Site,
+}
+
+impl Fork {
+    fn after(env: Env, prepare: impl FnOnce(&Server)) -> Self {
+        let site = Site::in_directory();
+        let original = site.primary("loser", env);
+        prepare(&original);
+        stop(original);
+        copy(&site, "loser", "winner");
+        let [mut winner, mut loser] = ["winner", "loser"].map(|name| site.primary(name, env));
+        winner.warnings();
+        loser.warnings();
+        Self { history: history_of(&loser), winner, loser, site }
+    }
+
+    fn resolve(&self) {
+        wait_until_shipped(&self.loser);
+        self.winner.printed(&["promote", "--force"]);
+        wait_for_status(&self.winner, &format!("ombak archive merge --history {}", self.history));
+    }
+
+    fn merge(&self, options: &[&str]) -> Output {
+        self.winner.ombak(&[&["archive", "merge", "--history", &self.history], options].concat())
+    }
+
+    fn restart_winner(&mut self, env: Env) {
+        self.winner.kill();
+        self.winner = self.site.primary("winner", env);
+        self.winner.warnings();
+    }
+}
+
+#[track_caller]
+fn post(server: &Server, name: &str, idempotency_key: Option<&str>, body: Json) {
+    let header = idempotency_key.map(|key| format!("Idempotency-Key: {key}"));
+    let response = Client::of(server).send("POST", &key("maps", name), header.as_deref().as_slice(), &body.to_string());
+    assert_eq!(response.0, 204, "{response:?}");
+}
+
+#[track_caller]
+fn add(server: &Server, name: &str, idempotency_key: Option<&str>, amount: i64) {
+    post(server, name, idempotency_key, json!({ "update": { "n_counter": amount } }));
+}
+
+#[track_caller]
+fn value(server: &Server, name: &str) -> Json {
+    Client::of(server).get(&key("maps", name))["value"].take()
+}
+
+fn siblings(server: &Server, bucket: &str, key: &str) -> Vec<String> {
+    let object: Json = serde_json::from_str(&server.printed(&["get", bucket, key])).unwrap();
+    let siblings = object["siblings"].as_array().unwrap().iter();
+    let mut values: Vec<_> = siblings.map(|it| it["value"].as_str().unwrap().to_owned()).collect();
+    values.sort();
+    values
+}
+
+#[test]
+fn stranded_writes_merge_as_concurrent_writes_and_reach_standbys_feeds_and_search() {
+    let mut fork = Fork::after(&[], |server| {
+        server.create_type("mult", "{}");
+        server.printed(&["props", "set", "maps/b", r#"{"props":{"changes_retention_ms":3600000}}"#]);
+        post(server, "k", None, json!({ "update": { "n_counter": 1, "s_set": { "add_all": ["a", "b", "c", "d"] } } }));
+        add(server, "deleted", None, 1);
+    });
+    fork.winner = indexing(fork.winner, "maps/b");
+    let Fork { winner, loser, site, .. } = &fork;
+    post(loser, "k", None, json!({ "update": { "n_counter": 10, "s_set": { "add": "a", "remove_all": ["b", "c"] } } }));
+    post(
+        winner,
+        "k",
+        None,
+        json!({ "update": { "n_counter": 100, "s_set": { "add": "b", "remove_all": ["a", "d"] } } }),
+    );
+    loser.printed(&["del", "maps/b", "deleted"]);
+    for (server, name) in [(loser, "first"), (winner, "second")] {
+        done(&mut server.connect(), &put("mult", "b", "k", name));
+        done(&mut server.connect(), &put("default", "b", "won", name));
+    }
+    for (server, name) in [(winner, "first"), (loser, "second")] {
+        done(&mut server.connect(), &put("default", "b", "lost", name));
+    }
+    expect_refusal(fork.merge(&[]), "promote --force");
+    fork.resolve();
+    let (standby, feed) = (site.standby("standby", &[]), "/v1/types/maps/buckets/b/changes?since=");
+    let token = Client::of(winner).get(&format!("{feed}now"))["next"].take();
+    expect_refusal(standby.ombak(&["archive", "merge", "--history", &fork.history]), "not the current primary");
+
+    let listed = succeeded(fork.merge(&["--dry-run"]));
+    assert!(listed.starts_with("merge\tmaps/b\tk\nmerge\tmaps/b\tdeleted\n"), "{listed}");
+    assert_eq!((&value(winner, "k")["n_counter"], winner.ombak(&["status"]).status.code()), (&json!(101), Some(3)));
+
+    assert!(succeeded(fork.merge(&[])).contains("conditions are not checked again"));
+    wait_until("the warning clears", || winner.ombak(&["status"]).status.success());
+    assert!(succeeded(fork.merge(&[])).contains(" 0 merged"));
+    let changes = Client::of(winner).get(&format!("{feed}{}", token.as_str().unwrap()))["changes"].take();
+    assert!(changes.as_array().unwrap().contains(&json!({ "key": "k", "deleted": false })), "{changes}");
+    reach(winner, "n_counter:111", "k");
+    // The values that lost are gone, and not only hidden.
+    winner.printed(&["props", "set", "b", r#"{"props":{"allow_mult":true}}"#]);
+    wait_until_followed(winner, &standby);
+    succeeded(site.restore("restored", &[]));
+    for server in [winner, &standby, &site.start("restored", &[])] {
+        assert_eq!(value(server, "k"), json!({ "n_counter": 111, "s_set": ["a", "b"] }));
+        assert_eq!(server.printed(&["keys", "maps/b"]), "k\n");
+        assert_eq!(siblings(server, "mult/b", "k"), ["first", "second"]);
+        assert_eq!(["won", "lost"].map(|key| siblings(server, "b", key)), [["second"], ["second"]]);
+    }
+}
+
+#[test]
+fn a_retried_write_counts_once_even_after_its_idempotency_key_has_expired() {
+    for retention in ["1h", "1s"] {
+        let fork = Fork::after(&[("OMBAK_IDEMPOTENCY_RETENTION_MS", retention)], |server| add(server, "k", None, 1));
+        let Fork { winner, loser, .. } = &fork;
+        for (key, amount) in [(None, 10), (Some("retried"), 100), (Some("later"), 1000), (Some("last"), -5)] {
+            add(loser, "k", key, amount);
+        }
+        add(loser, "reset", Some("retried"), 100);
+        post(loser, "reset", None, json!({ "remove": "n_counter" }));
+        add(loser, "reset", None, 7);
+        for (name, key, amount) in [("k", "retried", 100), ("k", "last", -5), ("reset", "retried", 100)] {
+            add(winner, name, Some(key), amount);
+        }
+        fork.resolve();
+        wait_until("the keys have expired", || retention == "1h" || winner.metric("ombak_idempotency_keys") == 0.0);
+        assert!(succeeded(fork.merge(&[])).contains("4 merged, 3 already present, 0 skipped"));
+        if retention == "1h" {
+            add(winner, "k", Some("later"), 1000);
+        }
+        assert_eq!(["k", "reset"].map(|name| value(winner, name)["n_counter"].take()), [1106, 107]);
+        winner.printed(&["check"]);
+    }
+}
+
+#[test]
+fn unmergeable_writes_are_listed_and_a_second_merge_brings_nothing_back() {
+    let env = [("OMBAK_IDEMPOTENCY_RETENTION_MS", "1s")];
+    let fork = Fork::after(&env, |server| server.create_type("strong", r#"{"consistent":true}"#));
+    let Fork { winner, loser, .. } = &fork;
+    loser.create_type("new", r#"{"datatype":"set"}"#);
+    loser.create_type("odd", r#"{"datatype":"set"}"#);
+    winner.create_type("odd", r#"{"datatype":"map"}"#);
+    for bucket_type in ["new", "odd", "sets"] {
+        done(&mut loser.connect(), &update(bucket_type, "k", set(&["a", "b"], &[])));
+    }
+    done(&mut loser.connect(), &put("strong", "b", "two\nlines", "v"));
+    loser.printed(&["map", "put", "sessions", "k", "v"]);
+    loser.printed(&["security", "add-user", "ann"]);
+    loser.printed(&["props", "set", "maps/b", r#"{"props":{"r":1}}"#]);
+    add(loser, "k", Some("reused"), 1);
+    add(loser, "k", None, 10);
+    add(winner, "k", Some("reused"), 100);
+    fork.resolve();
+    let skipped = || {
+        let output = fork.merge(&[]);
+        assert_eq!(output.status.code(), Some(3), "{output:?}");
+        let lines = text(&output.stdout);
+        Vec::from_iter(
+            lines.lines().filter_map(|it| Some(it.strip_prefix("skip\t")?.rsplit_once('\t')?.0.replace('\t', " "))),
+        )
+    };
+    let mut expected = vec![
+        "settings type/new",
+        "settings type/odd",
+        "new/b k",
+        "odd/b k",
+        "strong/b two\\nlines",
+        "sessions k",
+        "settings security",
+        "settings bucket/maps/b",
+        "maps/b k",
+    ];
+    assert_eq!(skipped(), expected);
+
+    done(&mut winner.connect(), &update("sets", "k", set(&[], &["a"])));
+    winner.create_type("new", r#"{"datatype":"set"}"#);
+    expected.retain(|line| *line != "new/b k");
+    assert_eq!(skipped(), expected);
+    assert_eq!(members(winner, "k").0, ["b"]);
+    assert_eq!(value(winner, "k")["n_counter"], 110);
+    assert_eq!(["new/b", "odd/b", "strong/b"].map(|bucket| winner.printed(&["keys", bucket])), ["k\n", "", ""]);
+    assert!(status(winner).contains("stranded"));
+}
+
+#[test]
+#[cfg(debug_assertions)]
+fn a_merge_that_is_interrupted_after_each_write_applies_each_write_once() {
+    let mut fork = Fork::after(&[], |_| ());
+    done(&mut fork.loser.connect(), &update("sets", "k", set(&["a", "b"], &[])));
+    [(Some("retried"), 1), (None, 10), (None, 100)].into_iter().for_each(|(key, n)| add(&fork.loser, "k", key, n));
+    add(&fork.winner, "k", Some("retried"), 1);
+    fork.resolve();
+    for attempt in 0..3 {
+        fork.restart_winner(&[("PLANTED_FAULT", "merge-stops-before-progress")]);
+        assert_eq!(fork.merge(&[]).status.code(), Some(1));
+        // This also makes the merged write durable.
+        done(&mut fork.winner.connect(), &update("sets", "k", set(&["c"], if attempt == 0 { &["a"] } else { &[] })));
+    }
+    fork.restart_winner(&[]);
+    assert!(succeeded(fork.merge(&[])).contains("0 merged, 4 already present"));
+    assert_eq!(members(&fork.winner, "k").0, ["b", "c"]);
+    assert_eq!(value(&fork.winner, "k")["n_counter"], 111);
+}
+
+#[test]
+fn an_expiry_on_the_losing_side_does_not_remove_a_renewed_object() {
+    let mut fork = Fork::after(&[], |server| add(server, "k", None, 1));
+    add(&fork.winner, "k", None, 10);
+    fork.loser.kill();
+    fork.loser = fork.site.primary("loser", &[("OMBAK_EXPIRE_AFTER_MS_DEFAULT", "1s")]);
+    fork.loser.warnings();
+    wait_until("the map has expired", || Client::of(&fork.loser).text("GET", &key("maps", "k"), "").0 == 404);
+    post(&fork.loser, "k", None, json!({ "update": { "r_register": "new" } }));
+    fork.resolve();
+    succeeded(fork.merge(&[]));
+    assert_eq!(value(&fork.winner, "k"), json!({ "n_counter": 11, "r_register": "new" }));
+}
+
+#[test]
+fn a_merge_stops_at_a_gap_and_keeps_the_warning() {
+    let fork = Fork::after(&[], |_| ());
+    let segments = [1, 10, 100].map(|amount| {
+        add(&fork.loser, "k", None, amount);
+        wait_until_shipped(&fork.loser);
+        files(&fork.site.pieces.join(&fork.history).join("log")).pop().unwrap()
+    });
+    fork.resolve();
+    std::fs::rename(&segments[1], fork.site.path("delayed")).unwrap();
+    let output = fork.merge(&[]);
+    assert!(output.status.code() == Some(3) && text(&output.stderr).contains("are missing"), "{output:?}");
+    assert!(value(&fork.winner, "k")["n_counter"] == 1 && status(&fork.winner).contains("stranded"));
+    std::fs::rename(fork.site.path("delayed"), &segments[1]).unwrap();
+    succeeded(fork.merge(&[]));
+    assert_eq!(value(&fork.winner, "k")["n_counter"], 111);
+}
+
+#[test]
+fn a_second_database_is_merged_only_if_it_began_empty() {
+    let site = Site::in_directory();
+    let primary = site.primary("primary", &[]);
+    add(&primary, "k", None, 1);
+    wait_until_shipped(&primary);
+    primary.printed(&["backup", "--checkpoint", site.path("checkpoint").to_str().unwrap()]);
+    let [empty, checkpoint] = ["empty", "checkpoint"].map(|name| site.primary(name, &[]));
+    for server in [&empty, &checkpoint] {
+        wait_until_shipped(server);
+        add(server, "k", None, 10);
+        wait_until_shipped(server);
+    }
+    primary.printed(&["promote", "--force"]);
+    primary.printed(&["archive", "merge", "--history", &history_of(&empty)]);
+    expect_refusal(primary.ombak(&["archive", "merge", "--history", &history_of(&checkpoint)]), "deleted data");
+    assert_eq!(value(&primary, "k")["n_counter"], 11);
+    ignore_warnings([primary, empty, checkpoint]);
+}
+
+#[test]
+fn a_primary_without_an_archive_skips_a_write_whose_retry_it_may_have_forgotten() {
+    let site = Site::in_directory();
+    let primary = site.primary("primary", &[("OMBAK_ARCHIVE_INTERVAL_MS", "1h")]);
+    let standby = site.standby("standby", &[("OMBAK_IDEMPOTENCY_RETENTION_MS", "1s")]);
+    wait_until_shipped(&primary);
+    ["retried", "untouched"].into_iter().for_each(|name| add(&primary, name, Some("key"), 1));
+    drop(primary);
+    standby.printed(&["promote"]);
+    add(&standby, "retried", Some("key"), 1);
+    let primary = site.primary("primary", &[]);
+    wait_until_shipped(&primary);
+    wait_until("the key has expired", || standby.metric("ombak_idempotency_keys") == 0.0);
+    let listed = text(&standby.ombak(&["archive", "merge", "--history", &history_of(&primary)]).stdout);
+    assert!(listed.starts_with("skip\tmaps/b\tretried\t") && listed.contains("1 merged"), "{listed}");
+    assert_eq!(["retried", "untouched"].map(|name| value(&standby, name)["n_counter"].take()), [1, 1]);
+    ignore_warnings([primary, standby]);
+}

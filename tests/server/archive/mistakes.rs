@@ -1,0 +1,213 @@
+//! Configuration mistakes and outages that could leave two primaries, no primary, or unprotected writes.
+
+use std::process::{Command, Stdio};
+
+use super::lines::{RESTORE_IF_EMPTY, copy, ignore_warnings, wait_until_healthy_with};
+use super::s3::{Fault, error_response};
+use super::{Site, lose_volume, status, wait_for_status, writez};
+use crate::archives::*;
+use crate::dumps::{expect_refusal, succeeded};
+use crate::support::{Connection, text, wait_until};
+
+#[test]
+fn a_primary_that_leaves_its_archive_tells_its_standbys_and_needs_a_confirmation() {
+    for has_other_archive in [true, false] {
+        let site = Site::in_directory();
+        let (primary, standby) = (site.primary("primary", &[]), site.archiving_standby("standby"));
+        expect_refusal(primary.ombak(&["archive", "leave"]), "no change to confirm");
+        stop(primary);
+        let url = if has_other_archive { format!("{}-other", site.url) } else { String::new() };
+        let start = || site.start("primary", &[("OMBAK_ARCHIVE_URL", &url)]);
+        ignore_warnings([start()]);
+        let primary = start();
+        make(&primary, 0..5);
+        expect_refusal(standby.ombak(&["promote", "--lossless"]), "the primary has left this archive");
+        wait_for_status(&standby, "PROBLEM: the primary has left this archive");
+        assert!(status(&primary).contains("former archive: PROBLEM") && metric(&primary, "conflict") == Some(1.0));
+        assert_eq!(writez([&primary, &standby]), [200, 503]);
+
+        standby.printed(&["promote", "--force"]);
+        wait_for_status(&standby, "its primary has left the archive");
+        wait_until("only the new primary gets clients", || writez([&primary, &standby]) == [503, 200]);
+        primary.printed(&["archive", "leave"]);
+        ignore_warnings([primary, standby]);
+        let primary = start();
+        wait_until_healthy_with(&primary, 5);
+        ignore_warnings([primary]);
+    }
+}
+
+#[test]
+fn another_url_of_the_same_archive_does_not_disturb_standbys() {
+    let site = Site::in_directory();
+    let (primary, standby) = (site.primary("primary", &[]), site.standby("standby", &[]));
+    stop(primary);
+    std::os::unix::fs::symlink(&site.pieces, format!("{}-link", site.pieces.display())).unwrap();
+    let primary = site.start("primary", &[("OMBAK_ARCHIVE_URL", &format!("{}-link", site.url))]);
+    make(&primary, 0..5);
+    wait_until("the handover succeeds", || standby.ombak(&["promote", "--lossless"]).status.success());
+    assert_eq!(State::of(&standby), State::after(5));
+    ignore_warnings([primary, standby]);
+}
+
+#[test]
+fn only_the_current_primary_passes_writez() {
+    let site = Site::new();
+    let old = site.primary("old", &[]);
+    make(&old, 0..5);
+    stop(old);
+    let primary = site.primary("recovered", &[RESTORE_IF_EMPTY]);
+    wait_until_shipped(&primary);
+    succeeded(site.restore("drill", &[]));
+    let [drill, empty, old] = ["drill", "empty", "old"].map(|name| site.primary(name, &[]));
+    assert_eq!(writez([&drill, &empty, &old]), [503; 3]);
+    wait_for_status(&primary, "the database has forked");
+    assert_eq!(writez([&primary]), [200]);
+    succeeded(site.archive(&["dismiss", "--history", &history_of(&empty)]));
+    wait_until("a separate database gets clients", || writez([&empty]) == [200]);
+    ignore_warnings([primary, drill, empty, old]);
+
+    site.s3.set(Fault::Refuses);
+    let servers = ["recovered", "old"].map(|name| site.primary(name, &[]));
+    assert_eq!(writez(servers.each_ref()), [200, 503]);
+    ignore_warnings(servers);
+}
+
+#[test]
+fn a_standby_resumes_as_the_primary_only_after_its_own_promotion() {
+    let site = Site::in_directory();
+    let start = |name| {
+        site.standby("data", &[("OMBAK_ARCHIVE_URL", &site.url), RESTORE_IF_EMPTY, ("OMBAK_ARCHIVE_SERVER_NAME", name)])
+    };
+    let first = site.primary("data", &[]);
+    make(&first, 0..5);
+    lose_volume(first);
+
+    let namesake = start("");
+    assert_eq!(writez([&namesake]), [503]);
+    wait_for_status(&namesake, "primary: PROBLEM");
+    assert!(metric(&namesake, "primary_silence_seconds") > Some(0.0));
+    namesake.printed(&["promote"]);
+    lose_volume(namesake);
+    // This could be either of the two servers.
+    let namesake = start("");
+    assert_eq!(writez([&namesake]), [503]);
+    stop(namesake);
+
+    let west = start("west");
+    west.printed(&["promote"]);
+    lose_volume(west);
+    for (name, code) in [("east", 503), ("west", 200)] {
+        let server = start(name);
+        assert_eq!((writez([&server]), State::of(&server)), ([code], State::after(5)), "{name}");
+        lose_volume(server);
+    }
+}
+
+#[test]
+fn a_replaced_primary_closes_its_connections_and_accepts_new_ones() {
+    let site = Site::in_directory();
+    let (primary, standby) = (site.primary("primary", &[]), site.standby("standby", &[]));
+    let (mut pbc, mut http, mut kept) = (primary.connect(), crate::v1::Client::of(&primary), standby.connect());
+    let _grpc = Connection::open(primary.grpc.unwrap());
+    pbc.expect_alive();
+    http.get("/v1/status");
+    let open = || ["pbc", "http", "grpc"].map(|door| primary.metric(&format!("ombak_connections{{door=\"{door}\"}}")));
+    // One connection reads the metrics.
+    wait_until("the connections are open", || open() == [1.0, 2.0, 1.0]);
+    standby.printed(&["promote", "--lossless"]);
+    pbc.expect_end();
+    wait_until("the connections are closed", || open() == [0.0, 1.0, 0.0]);
+    primary.connect().expect_alive();
+    kept.expect_alive();
+    ignore_warnings([primary, standby]);
+}
+
+#[test]
+fn status_stop_and_restore_report_unarchived_writes() {
+    let site = Site::new();
+    let mut server = site.primary("data", &[]);
+    wait_until_shipped(&server);
+    site.s3.set(Fault::Refuses);
+    make(&server, 0..5);
+    wait_until("`status` fails", || server.ombak(&["status"]).status.code() == Some(3));
+    let stopped = server.ombak(&["stop"]);
+    assert!(
+        stopped.status.code() == Some(3) && text(&stopped.stderr).contains("lacks the writes after"),
+        "{stopped:?}"
+    );
+    server.warnings();
+    assert!(server.wait().success());
+    site.s3.set(Fault::None);
+    assert!(succeeded(site.restore("early", &[])).contains("no clean stop"));
+    let server = site.primary("data", &[]);
+    assert_eq!(server.printed(&["stop"]), "ok\n");
+    assert!(!succeeded(site.restore("late", &[])).contains("no clean stop"));
+    ignore_warnings([server]);
+}
+
+#[test]
+fn an_empty_server_does_not_start_while_its_archive_is_unreachable() {
+    let site = Site::new();
+    lose_volume(site.primary("data", &[]));
+    site.s3.set(Fault::Refuses);
+    std::thread::scope(|scope| {
+        let refusal = scope.spawn(|| site.refusal_to_start("data", &[("OMBAK_ARCHIVE_URL", &site.url)]));
+        let before = site.s3.requests(&["list-type"]).len();
+        wait_until("the server retries", || {
+            refusal.is_finished() || site.s3.requests(&["list-type"]).len() > before + 3
+        });
+        site.s3.set(Fault::None);
+        assert!(refusal.join().unwrap().contains("the archive has data from the same host and path"));
+    });
+}
+
+#[test]
+fn an_interrupted_command_says_that_its_promotion_continues() {
+    let site = Site::new();
+    let (primary, standby) = (site.primary("primary", &[]), site.standby("standby", &[]));
+    site.s3.set(Fault::HangsFor("PUT", "/promoted"));
+    let command = site.command("standby").arg("promote").stderr(Stdio::piped()).spawn().unwrap();
+    wait_until("the promotion has begun", || !site.s3.requests(&["PUT", "/promoted"]).is_empty());
+    assert!(Command::new("sh").args(["-c", &format!("kill -INT {}", command.id())]).status().unwrap().success());
+    expect_refusal(command.wait_with_output().unwrap(), "continues in the server");
+    site.s3.set(Fault::None);
+    wait_until("the promotion ends", || writez([&primary, &standby]) == [503, 200]);
+    ignore_warnings([primary, standby]);
+}
+
+#[test]
+fn a_refused_read_names_the_permission_that_ceph_needs() {
+    let site = Site::new();
+    let server = site.primary("data", &[]);
+    site.s3.intercept(|line| line.contains("/promoted").then(|| error_response(403, "AccessDenied")));
+    wait_for_status(&server, "s3:ListBucket without a prefix condition");
+    ignore_warnings([server]);
+}
+
+#[test]
+fn retention_keeps_only_what_restores_need_of_a_superseded_history() {
+    let site = Site::new();
+    let old = site.primary("old", &[("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "1s")]);
+    wait_until_shipped(&old);
+    let history = history_of(&old);
+    let count = |folder: &str| files(&site.pieces.join(&history).join(folder)).len();
+    make(&old, 0..5);
+    wait_until("there is a second base backup", || count("bases") > 1);
+    make(&old, 5..10);
+    stop(old);
+    copy(&site, "old", "new");
+
+    site.s3.set(Fault::HangsFor("PUT", "/parts/"));
+    let new = site.primary("new", &[("OMBAK_ARCHIVE_RETENTION_MS", "1s")]);
+    wait_until("only the last base backup is left", || count("bases") == 1);
+    assert_eq!(site.restored(&[]), State::after(10));
+    site.s3.set(Fault::None);
+    wait_until("the old history is pruned", || ["bases", "parts", "log"].map(count) == [0; 3]);
+    expect_refusal(site.restore("pruned", &["--history", &history]), "older than the retention period");
+    wait_until_healthy_with(&new, 10);
+    assert!(!succeeded(site.archive(&["verify"])).contains("stranded"));
+    succeeded(site.archive(&["log", "b"]));
+    assert_eq!(site.restored(&[]), State::after(10));
+    ignore_warnings([new]);
+}
