@@ -64,7 +64,7 @@ impl Archives {
             followed: open("standby_of_archive", &extra.standby_of_archive)?,
             origin: format!(
                 "{}:{}",
-                name.or_else(System::host_name).unwrap_or_default(),
+                name.unwrap_or_else(|| System::host_name().unwrap_or_default()),
                 data_dir.components().as_path().display()
             ),
         })
