@@ -136,7 +136,9 @@ impl StrandedWrite {
         match outcome {
             Outcome::Skipped(_) => return None,
             // A concurrent update has renewed the object.
-            _ if is_expiry && props.is_some() && !kept.data_type_clock().is_empty() => return None,
+            _ if is_expiry && props.is_some() && !kept.data_type_clock().is_empty() => {
+                return None;
+            }
             Outcome::Present if floors.is_empty() => return None,
             // The retry could not remove the stranded writes that came before it. The presence changes the ETag.
             Outcome::Present if kept.data_type_clock().is_empty() => {}

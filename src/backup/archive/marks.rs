@@ -1,8 +1,6 @@
 //! Marks are small files through which servers signal each other (`archive-format.md#marks`). Each has its own name, so
 //! a delayed request cannot overwrite a later mark.
 
-use super::time::Moment;
-
 pub(super) const MARKS: &str = "marks";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,7 +14,6 @@ pub(super) enum Mark {
     },
     /// That run writes to another archive, or to none.
     Left(u64),
-    Alive(Heartbeat),
     /// Another server asks whether the primary is running.
     Ping(u64),
     Pong(u64),
@@ -26,17 +23,6 @@ pub(super) enum Mark {
     Separate,
     /// Retention has deleted this superseded history's data.
     Pruned,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Heartbeat {
-    /// The number of the run's start mark.
-    pub(super) start: u64,
-    /// Counts the heartbeats of the run.
-    pub(super) number: u64,
-    pub(super) time: Moment,
-    /// The time until the next heartbeat.
-    pub(super) interval_ms: u64,
 }
 
 /// The extent of a history's log when its stranded writes were dismissed. The default dismisses no writes.
@@ -57,7 +43,6 @@ pub(super) struct Marks {
     pub(super) dismissed: Option<Dismissal>,
     pub(super) is_separate: bool,
     pub(super) is_pruned: bool,
-    pub(super) heartbeat: Option<Heartbeat>,
     last_stop: Option<(u64, u64)>,
     last_left: Option<u64>,
 }
@@ -68,9 +53,6 @@ impl Mark {
             Self::Start(start) => format!("{MARKS}/start-{start}"),
             Self::Stop { start, position } => format!("{MARKS}/stop-{start}-{position}"),
             Self::Left(start) => format!("{MARKS}/left-{start}"),
-            Self::Alive(Heartbeat { start, number, time, interval_ms }) => {
-                format!("{MARKS}/alive-{start}-{number}-{}-{interval_ms}", time.0)
-            }
             Self::Pruned => format!("{MARKS}/pruned"),
             Self::Ping(number) => format!("{MARKS}/ping-{number}"),
             Self::Pong(number) => format!("{MARKS}/pong-{number}"),
@@ -94,9 +76,6 @@ impl Mark {
             ("dismissed", &[archived_end, known_end]) => Self::Dismissed(Dismissal { archived_end, known_end }),
             ("separate", []) => Self::Separate,
             ("left", &[start]) => Self::Left(start),
-            ("alive", &[start, number, time, interval_ms]) => {
-                Self::Alive(Heartbeat { start, number, time: Moment(time), interval_ms })
-            }
             ("pruned", []) => Self::Pruned,
             _ => return None,
         })
@@ -123,7 +102,6 @@ impl Marks {
                 }
                 Mark::Separate => marks.is_separate = true,
                 Mark::Left(start) => marks.last_left = marks.last_left.max(Some(start)),
-                Mark::Alive(heartbeat) => marks.heartbeat = marks.heartbeat.max(Some(heartbeat)),
                 Mark::Pruned => marks.is_pruned = true,
                 Mark::Ping(_) => {}
             }
@@ -154,7 +132,6 @@ impl Marks {
                 start < self.starts.saturating_sub(KEPT)
             }
             Mark::Ping(number) | Mark::Pong(number) => number < self.pongs.saturating_sub(KEPT),
-            Mark::Alive(heartbeat) => Some(heartbeat) < self.heartbeat,
             Mark::Pruned | Mark::Dismissed(_) | Mark::Separate => false,
         }
     }

@@ -13,6 +13,7 @@ mod directory;
 mod error;
 mod failover;
 mod following;
+mod heartbeat;
 mod history;
 mod lineage;
 mod lineage_file;

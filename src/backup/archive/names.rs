@@ -92,6 +92,6 @@ fn log_folder(position: u64) -> String {
     format!("{LOG}/{:010x}/{:03x}/", position >> 24, (position >> 12) & 0xfff)
 }
 
-fn numbers<const N: usize>(name: &str) -> Option<[u64; N]> {
+pub(super) fn numbers<const N: usize>(name: &str) -> Option<[u64; N]> {
     name.split('-').map(|number| u64::from_str_radix(number, 16).ok()).collect::<Option<Vec<_>>>()?.try_into().ok()
 }

@@ -122,8 +122,8 @@ impl Engine {
             let resolve = |_| Ok(Some(Delta::merging(inner.clock.draw()?, piece, Vec::new())));
             inner.update(name, Vec::new(), demand, receipt, resolve).await?;
         }
-        if let Some(record) = new_record {
-            let record = Record { source: Some(source.to_owned().into()), ..record };
+        if let Some(mut record) = new_record {
+            record.source = Some(source.to_owned().into());
             inner.write_entry(Topic::Object(name), Some(record.encode()), receipt).await?;
         }
         Ok(verdict)

@@ -142,7 +142,8 @@ fn writes_without_the_archive_are_a_gap_that_is_reported() {
     let server = site.primary("data", &[]);
     make(&server, 0..30);
     stop(server);
-    let server = site.start("data", &[]);
+    let mut server = site.start("data", &[]);
+    server.expect_warning("former archive");
     make(&server, 30..60);
     let inside = now();
     stop(server);
@@ -225,7 +226,7 @@ fn a_large_value_is_in_memory_in_pieces_for_a_segment_and_twice_for_a_base() {
 }
 
 #[test]
-fn an_idle_server_uploads_nothing_and_a_busy_one_once_in_an_interval() {
+fn an_idle_server_uploads_only_heartbeats_and_a_busy_one_once_in_an_interval() {
     let site = Site::new();
     let env = [
         ("OMBAK_ARCHIVE_INTERVAL_MS", "50"),
@@ -246,10 +247,15 @@ fn an_idle_server_uploads_nothing_and_a_busy_one_once_in_an_interval() {
         u64::from_str_radix(&name.to_str().unwrap()[..16], 16).unwrap()
     };
     wait_until("a base has all writes", || last_position("bases") >= last_position("log"));
-    let (puts, looks) = (site.s3.requests(&["PUT"]).len(), site.s3.requests(&["/promoted"]).len());
+    let count = |folder| site.s3.requests(&["PUT", folder]).len();
+    let (uploads, heartbeats) = (|| ["/log/", "/parts/", "/bases/", "/marks/"].map(count), count("/alive/"));
+    let (puts, looks) = (uploads(), site.s3.requests(&["/promoted"]).len());
     State::of(&server);
     wait_until("fifty intervals have passed", || site.s3.requests(&["/promoted"]).len() > looks + 50);
-    assert_eq!((site.s3.requests(&["PUT"]).len(), site.s3.requests(&["/log/", "\"if-"]).len()), (puts, 0));
+    wait_until("a heartbeat has replaced the last one", || {
+        count("/alive/") > heartbeats && files(&history.join("alive")).len() == 1
+    });
+    assert_eq!((uploads(), site.s3.requests(&["/log/", "\"if-"]).len()), (puts, 0));
     assert!(metric(&server, "lag_seconds") == Some(0.0) && metric(&server, "restorable_age_seconds") > Some(1.0));
     assert!(server.printed(&["status"]).contains("restores all writes; the last was "));
 }
@@ -275,7 +281,10 @@ fn credentials_come_from_a_file_that_may_change() {
         format!("[default]\naws_access_key_id={KEY_ID}\naws_secret_access_key={secret}\n")
     });
     std::fs::write(&file, keys("wrong-secret")).unwrap();
-    let mut server = site.primary("data", &[("OMBAK_ARCHIVE_S3_CREDENTIALS_FILE", file.to_str().unwrap())]);
+    let mut server = site.primary(
+        "data",
+        &[("OMBAK_ARCHIVE_S3_CREDENTIALS_FILE", file.to_str().unwrap()), ("OMBAK_ARCHIVE_ALLOW_EMPTY_START", "true")],
+    );
     make(&server, 0..10);
     wait_for_problem(&server, "SignatureDoesNotMatch");
     std::fs::write(&file, keys(SECRET)).unwrap();

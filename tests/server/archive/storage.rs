@@ -189,7 +189,11 @@ fn base_backups_continue_in_a_bucket_that_forbids_deletes() {
 #[test]
 fn deletes_are_sent_one_batch_at_a_time() {
     let site = Site::new();
-    let abandoned = add_abandoned_parts(&archive_writes(&site, 1), 1001);
+    let history = archive_writes(&site, 1);
+    let abandoned = add_abandoned_parts(&history, 1001);
+    // Deleting old heartbeats would add a request.
+    files(&history.join("alive")).iter().for_each(|file| fs::remove_file(file).unwrap());
+    fail_requests(&site, "/alive/", usize::MAX, 403, "AccessDenied");
     site.s3.set(Fault::HangsFor("POST", "?delete"));
     let _server = site.primary("data", &[("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "1s")]);
     let count = |pattern| site.s3.requests(&[pattern]).len();

@@ -17,9 +17,10 @@ use crate::backup::archive::decide::promotion::PromotionMode;
 use crate::backup::archive::decide::standing::{is_outranked, replaceable, replacement};
 use crate::backup::archive::error::{ArchiveError, Job};
 use crate::backup::archive::following::Following;
+use crate::backup::archive::heartbeat::Heartbeat;
 use crate::backup::archive::history::{ENDED, ENDING, End, Ending, History, PROMOTED, Promotion, RECORD};
 use crate::backup::archive::lineage::Lineage;
-use crate::backup::archive::marks::{Heartbeat, Mark};
+use crate::backup::archive::marks::Mark;
 use crate::backup::archive::names::Point;
 use crate::backup::archive::problem::Obstacle;
 use crate::backup::archive::record::{Reason, Source};
@@ -200,7 +201,7 @@ impl<L: Local> Primary<'_, L> {
             let heartbeat =
                 Heartbeat { start, number, time: self.server.local.now(), interval_ms: pause.as_millis() as u64 };
             // Standbys report missing heartbeats.
-            let written = self.history.mark(Mark::Alive(heartbeat)).await;
+            let written = self.history.put(&heartbeat.key(), Default::default()).await;
             sleep(if written.is_ok() { pause } else { self.server.survey_interval() }).await;
         }
     }
@@ -276,7 +277,8 @@ impl<L: Local> Primary<'_, L> {
             (Some(record), _) => record,
             (None, Some(source)) => {
                 // The directory must remember the history before the archive hears of it.
-                self.server.change_lineage(|_| ())?;
+                let is_second = source.reason == Reason::Empty && tree.nodes().any(Node::may_have_data);
+                self.server.change_lineage(|lineage| lineage.is_outranked |= is_second)?;
                 register(self.server, &self.history, &mut watch.reader, tree, source).await?
             }
             (None, None) => {

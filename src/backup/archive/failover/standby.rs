@@ -12,6 +12,7 @@ use crate::backup::archive::decide::route::{Route, Stage, line_of};
 use crate::backup::archive::decide::standing::doubt;
 use crate::backup::archive::error::ArchiveError;
 use crate::backup::archive::following::Following;
+use crate::backup::archive::heartbeat::Heartbeat;
 use crate::backup::archive::history::{History, PROMOTED, SUCCESSOR};
 use crate::backup::archive::marks::{Mark, Marks};
 use crate::backup::archive::names::Point;
@@ -38,8 +39,18 @@ pub(super) struct Standby<'a, L> {
     survey_at: Instant,
     clones: Clones,
     counter: WriteCounter,
-    /// The followed history, its marks and the standby's position in the last round.
-    last_seen: Option<(u64, Marks, u64)>,
+    last_seen: Option<Observation>,
+    /// When to list the heartbeats again.
+    heartbeats_at: Instant,
+}
+
+/// What a standby has seen of its primary in one round.
+#[derive(Clone, Copy)]
+struct Observation {
+    history: u64,
+    marks: Marks,
+    heartbeat: Heartbeat,
+    position: u64,
 }
 
 /// How an attempt to apply one history has ended.
@@ -57,7 +68,18 @@ impl<'a, L: Local> Standby<'a, L> {
         drop(server.local.update_lineage(|lineage| *lineage = None));
         server.begin_role(Some(&following));
         let (reader, (tree, clones, counter)) = (TreeReader::new(storage), Default::default());
-        Self { server, storage, following, tree, reader, survey_at: Instant::now(), clones, counter, last_seen: None }
+        Self {
+            server,
+            storage,
+            following,
+            tree,
+            reader,
+            survey_at: Instant::now(),
+            clones,
+            counter,
+            last_seen: None,
+            heartbeats_at: Instant::now(),
+        }
     }
 
     pub(super) fn history(&self) -> History {
@@ -87,8 +109,8 @@ impl<'a, L: Local> Standby<'a, L> {
         if obstacle.is_some() {
             self.survey_at = began;
         }
-        self.watch_primary().await;
         self.report(obstacle);
+        self.watch_primary().await;
         // A busy primary uploads once per interval, so the next round aims to follow its next segment closely.
         let (interval, age) = (self.server.options.interval, self.server.local.now().since(self.following.at.time));
         match (interval + interval / 5).checked_sub(age) {
@@ -102,16 +124,26 @@ impl<'a, L: Local> Standby<'a, L> {
     /// clock, so that the primary's clock does not matter.
     async fn watch_primary(&mut self) {
         let (Some(node), at) = (self.tree.node(self.following.history), self.following.at) else { return };
+        let earlier = self.last_seen.filter(|earlier| earlier.history == node.id);
+        let mut heartbeat = earlier.map(|earlier| earlier.heartbeat);
+        if Instant::now() >= self.heartbeats_at {
+            self.heartbeats_at = Instant::now() + self.server.survey_interval();
+            // The rest of the round reports an archive that fails.
+            heartbeat = Heartbeat::latest(&self.history(), heartbeat).await.unwrap_or(heartbeat);
+        }
         let (marks, now) = (node.folder.marks, self.server.local.now());
-        let Some(heartbeat) = marks.heartbeat else {
+        let Some(heartbeat) = heartbeat else {
             return self.server.status.send_modify(|status| status.sign_of_life = None);
         };
         let allowance = Duration::from_millis(heartbeat.interval_ms.saturating_mul(MISSED_HEARTBEATS_MAX))
             + self.server.survey_interval()
             + self.server.options.interval;
-        let sign = match self.last_seen.replace((node.id, marks, at.position)).filter(|(id, ..)| *id == node.id) {
-            Some((_, earlier, position)) => {
-                if position == at.position && earlier.heartbeat == marks.heartbeat && !marks.show_life_since(earlier) {
+        self.last_seen = Some(Observation { history: node.id, marks, heartbeat, position: at.position });
+        let sign = match earlier {
+            Some(earlier) => {
+                if (earlier.position, earlier.heartbeat) == (at.position, heartbeat)
+                    && !marks.show_life_since(earlier.marks)
+                {
                     return;
                 }
                 SignOfLife { time: now, deadline: now.plus(allowance) }

@@ -11,6 +11,7 @@ use super::{DUE_TIME_MAX, PAUSE_MAX, Shipper};
 use crate::backup::archive::base::Manifest;
 use crate::backup::archive::chain::{Chain, Clones};
 use crate::backup::archive::error::{ArchiveError, Job};
+use crate::backup::archive::heartbeat::Heartbeat;
 use crate::backup::archive::history::History;
 use crate::backup::archive::lineage::Lineage;
 use crate::backup::archive::names::Point;
@@ -59,6 +60,7 @@ impl Shipper {
             self.progress().note(Job::Retention, pruned.as_ref().err());
             // Marks are tiny, so it does not matter if a locked bucket keeps them.
             drop(history.delete_outdated_marks().await);
+            drop(Heartbeat::delete_outdated(history).await);
             let retry_time = if pruned.is_ok() { Duration::MAX } else { PAUSE_MAX.min(10 * self.options.interval) };
             sleep(self.check_interval().min(retry_time)).await;
         }

@@ -133,9 +133,11 @@ fn random_map(random: &mut Rng) -> (MapOperation, Vec<MapField>, Vec<MapUpdate>)
     };
     let update = FieldUpdate { name: "f".into(), operation };
     match random.u8(..4) {
-        0 => {
-            (MapOperation { removes: vec![update.field()], ..MapOperation::default() }, vec![message.field], Vec::new())
-        }
+        0 => (
+            MapOperation { removes: vec![update.field()], ..MapOperation::default() },
+            Vec::from_iter(message.field),
+            Vec::new(),
+        ),
         _ => (MapOperation { updates: vec![update], ..MapOperation::default() }, Vec::new(), vec![message]),
     }
 }
