@@ -1,6 +1,9 @@
 //! Merges the writes that a failover has left behind, each exactly once (`archive-format.md#merging`).
 
+use std::time::Duration;
+
 use bytes::{Buf, Bytes};
+use tokio::time::sleep;
 
 use super::import::ledger::Topic;
 use super::{Engine, EngineError};
@@ -44,6 +47,11 @@ impl Engine {
             let Some((_, reason)) = self.ledger_entry(skipped).await? else { return Ok(Outcome::Present) };
             let unknown = |_| EngineError::LaterRelease { what: "merge records" };
             return serde_json::from_slice(&reason).map(Outcome::Skipped).map_err(unknown);
+        }
+        let lead = Duration::from_micros(write.delta.dot.time.0).saturating_sub(self.inner.clock.wall());
+        if self.is_shared() && !is_dry_run && !lead.is_zero() {
+            // Cassandra limits floors to the current time.
+            sleep(lead).await;
         }
         let merge = WriteMerge { engine: self, name, write, is_dry_run };
         let outcome = match merge.run(logged, receipt).await {

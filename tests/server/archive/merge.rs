@@ -150,7 +150,8 @@ fn a_retried_write_counts_once_even_after_its_idempotency_key_has_expired() {
             add(winner, "k", Some("later"), 1000);
         }
         assert_eq!(["k", "reset"].map(|name| value(winner, name)["n_counter"].take()), [1106, 107]);
-        winner.printed(&["check"]);
+        stop(fork.winner);
+        succeeded(fork.site.command("winner").arg("check").output().unwrap());
     }
 }
 

@@ -137,7 +137,7 @@ fn stranded_writes_of_a_release_are_reported_and_both_servers_keep_their_data() 
 
         let merge = || text(&promoted.ombak(&["archive", "merge", "--history", &histories(&deployment)[0]]).stdout);
         let (before, first, after) = (promoted.printed(&["export"]), merge(), promoted.printed(&["export"]));
-        assert!(first.contains("PLACEHOLDER") && after != before, "{first}");
+        assert!(first.contains("15 merged, 1 already present, 3 skipped") && after != before, "{first}");
         assert!(merge().contains(" 0 merged") && promoted.printed(&["export"]) == after);
     }
 }

@@ -120,6 +120,7 @@ fn a_forced_promotion_ends_a_line_with_an_unfinished_takeover() {
         copy_checkpoint(cluster, primary);
         spare.start();
         settle().await;
+        cluster.hosts[1..3].iter().for_each(|standby| standby.kill());
         // The moved directory claims the history, and is lost before it has written its own record.
         let old = History::new(cluster.storage.clone(), primary.history());
         primary.stop().await;
