@@ -290,8 +290,15 @@ fn a_primary_without_an_archive_skips_a_write_whose_retry_it_may_have_forgotten(
     let primary = site.primary("primary", &[]);
     wait_until_shipped(&primary);
     wait_until("the key has expired", || standby.metric("ombak_idempotency_keys") == 0.0);
-    let listed = text(&standby.ombak(&["archive", "merge", "--history", &history_of(&primary)]).stdout);
+    let merge = || text(&standby.ombak(&["archive", "merge", "--history", &history_of(&primary)]).stdout);
+    let listed = merge();
     assert!(listed.starts_with("skip\tmaps/b\tretried\t") && listed.contains("1 merged"), "{listed}");
     assert_eq!(["retried", "untouched"].map(|name| value(&standby, name)["n_counter"].take()), [1, 1]);
+
+    // Now only the ledger shows that the write was merged.
+    post(&standby, "untouched", None, json!({ "remove": "n_counter" }));
+    wait_until("the merged key has expired", || standby.metric("ombak_idempotency_keys") == 0.0);
+    assert!(merge().contains("0 merged, 1 already present, 1 skipped"));
+    assert_eq!(value(&standby, "untouched"), json!({}));
     ignore_warnings([primary, standby]);
 }

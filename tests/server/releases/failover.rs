@@ -139,6 +139,12 @@ fn stranded_writes_of_a_release_are_reported_and_both_servers_keep_their_data() 
         let (before, first, after) = (promoted.printed(&["export"]), merge(), promoted.printed(&["export"]));
         assert!(first.contains("15 merged, 1 already present, 3 skipped") && after != before, "{first}");
         assert!(merge().contains(" 0 merged") && promoted.printed(&["export"]) == after);
+        let value = |bucket_type, bucket, key| {
+            Client::of(&promoted).get(&format!("/v1/types/{bucket_type}/buckets/{bucket}/keys/{key}"))["value"].take()
+        };
+        assert_eq!(["total", "retried"].map(|key| value("counters", "b", key)), [111, 1]);
+        assert_eq!(value("sets", "b", "small"), serde_json::json!(["contested", "east", "kept", "west"]));
+        assert_eq!(value("maps", "orders", "contested"), serde_json::json!({ "by_register": "west" }));
     }
 }
 
