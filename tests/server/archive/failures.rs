@@ -150,7 +150,7 @@ fn writes_without_the_archive_are_a_gap_that_is_reported() {
     let mut server = site.primary("data", &[]);
     make(&server, 60..70);
     wait_until_shipped(&server);
-    server.expect_warning("the archive has a gap");
+    assert!(matches!(&server.warnings()[..], [_, gap] if gap.contains("the archive has a gap")));
     assert_eq!(site.restored(&[]), State::after(70));
     let history = site.histories().remove(0);
     assert_eq!(site.restored(&["--at", history["gaps_after"][0].as_str().unwrap()]), State::after(30));

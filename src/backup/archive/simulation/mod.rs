@@ -73,14 +73,9 @@ fn a_seed_determines_its_schedule() {
 fn each_planted_fault_is_found() {
     // The search starts at a seed that is known to expose the fault.
     for (name, expected, first_seed) in [
-        ("ignore-rivals", "two promotions replaced the same primary", 118),
-        ("succeed-without-ping", "a drill replaced a responsive primary", 7),
-        ("lossless-gives-up", "a lossless promotion lost a write", 205),
-        ("start-without-mark", "a lossless promotion lost a write", 1654),
-        ("follow-when-ahead", "a standby differs", 3),
-        ("follow-when-ahead", "a standby discarded a write", 1086),
-        ("fence-on-move", "a copy fenced a primary", 590),
-        ("miss-late-writes", "a loss is not reported", 37),
+        ("ignore-rivals", "two promotions replaced the same primary", 209),
+        ("succeed-without-ping", "a drill replaced a responsive primary", 14),
+        ("lossless-gives-up", "a lossless promotion lost a write", 213),
     ] {
         fault::OF_TEST.set(name);
         let found =

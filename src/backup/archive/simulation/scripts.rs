@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::cluster::Cluster;
 use super::host::Host;
@@ -51,6 +51,10 @@ async fn settle() {
     sleep(Duration::from_secs(25)).await;
 }
 
+fn cut_off(host: &Host, seconds: u64) {
+    host.state.lock().fault = Some((Fault::Outage, Instant::now() + Duration::from_secs(seconds)));
+}
+
 fn reports_stranded(primary: &Host, history: u64) -> Checked {
     ensure(primary.status().is_some_and(|it| it.stranded.contains_key(&history)), "stranded writes are not reported")
 }
@@ -61,6 +65,7 @@ async fn strand_a_write(cluster: &Cluster) -> Result<u64, String> {
     first.write();
     first.kill();
     ensure(second.promote(Normal).await, "the promotion failed")?;
+    settle().await;
     wait_for(cluster, LossesReported).await?;
     reports_stranded(second, first.history()).map(|()| first.history())
 }
@@ -165,7 +170,7 @@ fn stranded_writes_stay_reported_after_a_later_history_is_deleted() {
 
 #[test]
 fn a_merge_recovers_stranded_writes_and_ends_their_report() {
-    check(true, None, async |cluster| {
+    check(true, Some("miss-late-writes"), async |cluster| {
         strand_a_write(cluster).await?;
         let [first, second, ..] = &cluster.hosts;
         cluster.merge_all(second).await;
@@ -218,7 +223,7 @@ fn a_standby_tells_an_idle_primary_from_an_absent_one() {
             settle().await;
             ensure(!standby.reports_silence(), "an idle primary is reported")?;
         }
-        primary.state.lock().fault = Some((Fault::Outage, tokio::time::Instant::now() + Duration::from_secs(210)));
+        cut_off(primary, 210);
         sleep(Duration::from_secs(205)).await;
         ensure(standby.reports_silence(), "an absent primary is not reported")?;
         sleep(Duration::from_secs(30)).await;
@@ -245,4 +250,56 @@ fn a_standby_with_the_name_of_a_stopped_primary_stays_a_standby() {
         ensure(cluster.spare().reports_silence(), "the standby does not report that there is no primary")?;
         wait_for(cluster, NoProblem).await
     });
+}
+
+#[test]
+fn a_restart_cancels_a_clean_stop() {
+    check(true, Some("start-without-mark"), async |cluster| {
+        let [primary, standby, ..] = &cluster.hosts;
+        primary.stop().await;
+        primary.start();
+        settle().await;
+        cut_off(primary, 60);
+        primary.write();
+        ensure(!standby.promote(Lossless).await, "the promotion trusts the earlier stop")
+    });
+}
+
+#[test]
+fn a_restored_directory_does_not_fence_the_primary_that_it_replaced() {
+    check(true, Some("fence-on-move"), async |cluster| {
+        let [primary, .., spare] = &cluster.hosts;
+        primary.stop().await;
+        ensure(cluster.restore(spare, None, false).await, "the restore failed")?;
+        for host in [spare, primary] {
+            host.start();
+            settle().await;
+        }
+        ensure(primary.accepts_writes() && !primary.passes_writez(), "the returned primary has the wrong role")
+    });
+}
+
+/// Forces the promotion of the second host, which lacks a write that the third host has.
+async fn promote_lagging_standby(cluster: &Cluster, has_gap: bool) -> Checked {
+    let [first, second, third, _] = &cluster.hosts;
+    cut_off(second, 60);
+    first.write();
+    settle().await;
+    ensure(second.promote(Forced).await, "the promotion failed")?;
+    if has_gap {
+        cluster.lose_backlog(second);
+    }
+    sleep(Duration::from_secs(60)).await;
+    wait_for(cluster, LossesReported).await?;
+    ensure(matches!(third.status().unwrap().obstacle, Some(Obstacle::Diverged(_))), "the standby reports nothing")
+}
+
+#[test]
+fn a_standby_that_is_ahead_does_not_follow() {
+    check(true, Some("follow-when-ahead"), async |cluster| promote_lagging_standby(cluster, false).await);
+}
+
+#[test]
+fn a_standby_that_is_ahead_does_not_resynchronize() {
+    check(true, Some("follow-when-ahead"), async |cluster| promote_lagging_standby(cluster, true).await);
 }
