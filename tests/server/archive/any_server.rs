@@ -142,7 +142,8 @@ fn the_log_and_a_base_each_have_all_that_a_dump_has() {
         wait_until_shipped(&server);
         history = history_of(&server);
     }
-    let server = site.start("of-log", &[]);
+    let mut server = site.start("of-log", &[]);
+    server.expect_warning("former archive");
     let put: serde_json::Value = serde_json::from_str(&server.printed(&["map", "put", "m", "k", "w"])).unwrap();
     assert!(put["version"].as_u64() > Some(1 << 50), "a version of the original may be used again: {put}");
 }

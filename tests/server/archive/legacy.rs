@@ -45,6 +45,7 @@ fn fail_over(site: &Site, primary: Server, name: &str, history: u64) -> Server {
     retire(site.start(name, &[("OMBAK_ARCHIVE_URL", &format!("{}-{name}", site.url))]));
     edit(&site.path(name).join("backlog/HISTORY"), |json| {
         (json["history"], json["last_base"]) = (history.into(), Json::Null);
+        json["archive"] = Json::Null;
     });
     remove_marks(site);
     let promoted = site.primary(name, &[]);
