@@ -166,7 +166,8 @@ fn a_base_that_has_lost_a_part_is_told_and_replaced() {
 fn a_backlog_that_a_power_failure_has_torn_is_mended_from_the_log_or_is_a_gap() {
     for has_flushed in [false, true] {
         let site = Site::in_directory();
-        let env = [("OMBAK_ARCHIVE_INTERVAL_MS", "1h")];
+        // The removal of a tombstone would wait an hour for its upload.
+        let env = [("OMBAK_ARCHIVE_INTERVAL_MS", "1h"), ("OMBAK_DELETE_MODE", "keep")];
         let server = site.primary("data", &env);
         wait_until_shipped(&server);
         make(&server, 0..40);
