@@ -24,6 +24,8 @@ pub(crate) struct StrandedWrite {
     /// The client's idempotency key, or else [`UsedKey::of_dot`].
     pub(crate) key: UsedKey,
     pub(crate) delta: Delta,
+    /// Set if the rest of the log shows that the write must be skipped.
+    pub(crate) exclusion: Option<Unmergeable>,
 }
 
 /// Whether the primary has used the key of a stranded write.
@@ -67,6 +69,23 @@ pub(crate) enum Unmergeable {
     ImportedTwice,
     #[error("the write is too large for this store")]
     TooLarge,
+    #[error("a retried replacement of this map has changed different fields on the two servers")]
+    RetryDiffers,
+    #[error("the write has outlived its TTL, and the object may have been created again here")]
+    Expired,
+    #[error("the amount of the increment depends on an earlier write that was not merged")]
+    UnknownAmount,
+    #[error("the write was dismissed or rolled back")]
+    Discarded,
+    #[error("the object expired there, but was renewed here")]
+    Renewed,
+}
+
+impl Unmergeable {
+    /// Whether skipping the write loses something that the operator may want.
+    pub(crate) fn is_reported(self) -> bool {
+        !matches!(self, Self::Discarded | Self::Renewed)
+    }
 }
 
 impl StrandedWrite {
@@ -80,8 +99,29 @@ impl StrandedWrite {
     }
 
     pub(crate) fn may_use_offsets(&self) -> bool {
+        self.has_increments() || self.delta.floors.iter().any(|it| matches!(it.target, FloorTarget::Subtree(_)))
+    }
+
+    pub(crate) fn has_increments(&self) -> bool {
         self.increments().next().is_some()
-            || self.delta.floors.iter().any(|it| matches!(it.target, FloorTarget::Subtree(_)))
+    }
+
+    /// Whether later counter cells of the write's actor may start again from zero.
+    pub(crate) fn may_reset_counters(&self) -> bool {
+        let mut subtrees = self.delta.floors.iter().filter(|it| matches!(it.target, FloorTarget::Subtree(_)));
+        subtrees.any(|floor| floor.context.time_of(self.delta.dot.actor).is_some())
+    }
+
+    /// Why expiry rules out the write, if it does. `is_past_ttl` tells whether the write is older than the TTL.
+    pub(crate) fn expiry_conflict(&self, seen: &LiveCells, is_past_ttl: bool) -> Option<Unmergeable> {
+        let (Delta { dot, puts, floors }, writers) = (&self.delta, seen.data_type_clock());
+        if puts.is_empty() && floors.iter().any(|it| it.target == FloorTarget::Subtree(Path::root())) {
+            let is_renewed = !surviving(seen.all(), &self.floors()).data_type_clock().is_empty();
+            return is_renewed.then_some(Unmergeable::Renewed);
+        }
+        let may_be_new_object = !writers.is_empty() && writers.time_of(dot.actor).is_none();
+        let is_update = puts.iter().any(|cell| cell.key.is_root_presence());
+        (is_past_ttl && is_update && may_be_new_object).then_some(Unmergeable::Expired)
     }
 
     /// Cells with another dot come from an import, or from an earlier merge that has already subtracted the offsets.
@@ -130,15 +170,9 @@ impl StrandedWrite {
     ) -> Option<Delta> {
         let (removed, mut floors) = (self.floors(), self.delta.floors.clone());
         let kept = surviving(seen.all(), &removed);
-        let is_expiry =
-            self.delta.puts.is_empty() && floors.iter().any(|it| it.target == FloorTarget::Subtree(Path::root()));
         let mut cells = Vec::new();
         match outcome {
             Outcome::Skipped(_) => return None,
-            // A concurrent update has renewed the object.
-            _ if is_expiry && props.is_some() && !kept.data_type_clock().is_empty() => {
-                return None;
-            }
             Outcome::Present if floors.is_empty() => return None,
             // The retry could not remove the stranded writes that came before it. The presence changes the ETag.
             Outcome::Present if kept.data_type_clock().is_empty() => {}

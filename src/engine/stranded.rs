@@ -23,7 +23,7 @@ impl Engine {
     pub(crate) fn unmergeable_type(&self, name: &[u8]) -> Option<Unmergeable> {
         match self.buckets().type_props(name) {
             Some(props) => props.is_consistent().then_some(Unmergeable::ConsistentType),
-            None => (name != LEDGER_TYPE).then_some(Unmergeable::MissingType),
+            None => Some(Unmergeable::MissingType),
         }
     }
 
@@ -37,11 +37,9 @@ impl Engine {
         is_dry_run: bool,
         receipt: &mut Receipt,
     ) -> Result<Outcome, EngineError> {
-        // Another server's progress says nothing about this store.
-        if Topic::is_merge_progress(name) {
-            return Ok(Outcome::Present);
-        }
-        let progress = Topic::MergedUntil { history: write.history, bucket_type: &name.bucket.bucket_type };
+        let recorded = Topic::recorded_object(name);
+        let bucket_type = &recorded.as_ref().unwrap_or(name).bucket.bucket_type;
+        let progress = Topic::MergedUntil { history: write.history, bucket_type };
         let skipped = Topic::Skipped { history: write.history, position: write.position };
         if write.position <= self.merged_until(progress).await? {
             let Some((_, reason)) = self.ledger_entry(skipped).await? else { return Ok(Outcome::Present) };
@@ -61,7 +59,9 @@ impl Engine {
             outcome => outcome?,
         };
         if !is_dry_run {
-            if let Outcome::Skipped(reason) = outcome {
+            if let Outcome::Skipped(reason) = outcome
+                && (reason.is_reported() || write.may_reset_counters())
+            {
                 self.write_ledger_entry(skipped, Some(serde_json::json!(reason).to_string().into()), receipt).await?;
             }
             self.save_progress(progress, write.position, receipt).await?;
@@ -118,6 +118,9 @@ struct WriteMerge<'a> {
 impl WriteMerge<'_> {
     /// Reserves the write's key, so that the merge and a client's retry exclude each other, and then writes.
     async fn run(&self, logged: KeyUse, receipt: &mut Receipt) -> Result<Outcome, EngineError> {
+        if let Some(reason) = self.write.exclusion {
+            return self.write(Err(reason), None, receipt).await;
+        }
         let (inner, key) = (&self.engine.inner, self.write.key);
         let (abilities, demand) = (inner.store.abilities(), inner.majority_in(&self.name.bucket));
         let keys = abilities.used_keys()?;
@@ -164,10 +167,16 @@ impl WriteMerge<'_> {
             false => LiveCells::default(),
         };
 
+        let age = inner.clock.wall().saturating_sub(Duration::from_micros(write.delta.dot.time.0));
+        let is_past_ttl = inner.age_max_in(&name.bucket).is_some_and(|age_max| age > age_max);
         let (mut outcome, mut next_offsets) = (Outcome::Present, (Vec::new(), Vec::new()));
         let resolve = |seen: LiveCells| {
             let (dot, retention) = (inner.clock.draw()?, inner.key_limits.retention);
             outcome = key_use.map_or_else(Outcome::Skipped, |it| write.outcome(&seen, it, dot.actor, retention));
+            if !matches!(outcome, Outcome::Skipped(_)) {
+                let conflict = write.expiry_conflict(&seen, is_past_ttl && outcome == Outcome::Merged);
+                outcome = conflict.map_or(outcome, Outcome::Skipped);
+            }
             if is_dry_run {
                 return Ok(None);
             }

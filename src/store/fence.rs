@@ -62,10 +62,6 @@ impl Fence {
         async move { drop(cause.changed().await) }
     }
 
-    pub(crate) async fn closed(&self) {
-        drop(self.cause.subscribe().wait_for(Option::is_some).await);
-    }
-
     /// Waits until it is open.
     pub(crate) async fn opened(&self) {
         drop(self.cause.subscribe().wait_for(Option::is_none).await);

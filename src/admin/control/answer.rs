@@ -224,7 +224,9 @@ async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Re
             Answer::done(served.archive.staleness().or_else(|| admin.engine.datacenters()?.status().staleness()))
         }
 
-        Request::LeaveArchive => served.archive.confirm_departures().map_or_else(Answer::failed, Answer::done),
+        Request::LeaveArchive { is_forced } => {
+            served.archive.confirm_departures(is_forced).map_or_else(Answer::failed, Answer::done)
+        }
         Request::Merge { history, is_dry_run } => {
             Answer::Stream(Box::new(move |on, to| Box::pin(merge::serve(history, is_dry_run, on, to))))
         }

@@ -84,7 +84,7 @@ requests! {
     /// Returns why a standby or former primary is out of date, or null.
     "staleness": Staleness,
     /// Returns the URLs of the archives that the server has left.
-    "leave_archive": LeaveArchive,
+    "leave_archive": LeaveArchive { is_forced: bool },
 
     // These take long, and have the rest of the connection to themselves.
     "map_backup": MapBackup { standby: StandbyRequest },

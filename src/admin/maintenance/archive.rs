@@ -29,7 +29,11 @@ pub(crate) enum ArchiveCommand {
     /// Stop reporting a side branch or stranded writes. Retention then applies to those writes
     Dismiss(DismissArgs),
     /// Confirm that the running server's archive_url was changed or removed on purpose
-    Leave,
+    Leave {
+        /// Confirm even if another server has taken over in the former archive
+        #[arg(long)]
+        force: bool,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -61,8 +65,9 @@ impl ArchiveCommand {
             Self::Status(args) | Self::Verify(args) => args,
             Self::Log(args) => return args.run(settings).await,
             Self::Merge(args) => return args.run(&settings.config.data_dir).await,
-            Self::Leave => {
-                let urls: Vec<String> = call(&settings.config.data_dir, &Request::LeaveArchive).await?;
+            Self::Leave { force } => {
+                let urls: Vec<String> =
+                    call(&settings.config.data_dir, &Request::LeaveArchive { is_forced: *force }).await?;
                 return Ok(Outcome::done(format!(
                     "This server no longer reports that it has left {}\n",
                     urls.join(" and ")

@@ -48,9 +48,12 @@ impl MergeArgs {
     }
 
     fn outcome(&self, summary: &MergeSummary) -> Outcome {
-        let (&MergeSummary { merged, present, skipped, has_gap }, history) = (summary, self.history);
+        let (&MergeSummary { merged, present, skipped, has_gap, was_dismissed }, history) = (summary, self.history);
         if merged > 0 {
             warn("conditions are not checked again, so merged writes can break a limit that each server enforced");
+        }
+        if was_dismissed {
+            warn("writes that were merged or dismissed earlier are left out: `ombak restore --history` can read them");
         }
         if has_gap {
             warn("later writes are missing from this history's log, and cannot be merged: see `ombak archive status`");

@@ -180,7 +180,7 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
     };
     let ended = tokio::select! {
         ended = served => ended,
-        never = disconnect_when_replaced(&store.fence, &clients) => match never {},
+        never = disconnect_when_replaced(&archiving.roles, &clients) => match never {},
         // A promotion waits for this, also one that ends during a stop.
         never = types.create_once_open(&store.fence, engine.buckets(), config, &archiving.roles.types_made), if is_fenced => match never {},
     };

@@ -32,8 +32,8 @@ pub(super) struct Lineage {
     /// The latest archive URLs in order of use, each with the position after which the log was uploaded there.
     #[serde(default)]
     destinations: Vec<(String, u64)>,
-    /// The setting `archive_s3_endpoint` at the last start.
-    endpoint: Option<String>,
+    /// The S3 endpoint of `archive`. Releases up to 0.4.0 did not record it.
+    pub(super) endpoint: Option<String>,
     #[serde(default)]
     pub(super) departures: Vec<Departure>,
     /// Whether the archive has last shown that clients belong on another primary.
@@ -47,7 +47,23 @@ pub(crate) struct Departure {
     pub(crate) url: String,
     pub(crate) endpoint: Option<String>,
     pub(super) history: u64,
-    pub(super) is_confirmed: bool,
+    pub(crate) is_confirmed: bool,
+    /// Whether the archive's standbys can no longer trust this server's last clean stop.
+    pub(super) is_notified: bool,
+    pub(super) has_new_primary: bool,
+}
+
+impl Departure {
+    pub(crate) fn name(&self) -> String {
+        match self.endpoint.as_deref() {
+            None | Some("") => self.url.clone(),
+            Some(endpoint) => format!("{} at {endpoint}", self.url),
+        }
+    }
+
+    fn is_from(&self, url: Option<&str>, endpoint: &str) -> bool {
+        Some(self.url.as_str()) == url && self.endpoint.as_deref().is_none_or(|own| own == endpoint)
+    }
 }
 
 impl Lineage {
@@ -103,19 +119,28 @@ impl Lineage {
 
     /// Compares the configured archive with the one that has this directory's history.
     pub(super) fn note_archive(&mut self, url: Option<&str>, endpoint: &str) {
-        let endpoint = self.endpoint.replace(endpoint.to_owned());
-        self.departures.retain(|departure| Some(departure.url.as_str()) != url);
-        let Some(known) = self.known_archive().filter(|known| Some(*known) != url).map(str::to_owned) else { return };
-        self.is_outranked = false;
+        self.departures.retain(|departure| !departure.is_from(url, endpoint));
+        let Some(known) = self.known_archive().map(str::to_owned) else { return };
+        self.is_outranked &= Some(known.as_str()) == url;
+        let left = Departure {
+            url: known,
+            endpoint: self.endpoint.clone(),
+            history: self.history,
+            is_confirmed: false,
+            is_notified: false,
+            has_new_primary: false,
+        };
+        let is_new = !left.is_from(url, endpoint) && self.departures.iter().all(|it| it.name() != left.name());
         // A copy or a restore is an independent database until its history is in the archive.
-        if self.source.is_none() && self.promotion.is_none() && self.departures.iter().all(|it| it.url != known) {
-            self.departures.push(Departure { url: known, endpoint, history: self.history, is_confirmed: false });
+        if is_new && self.source.is_none() && self.promotion.is_none() {
+            self.departures.push(left);
             self.departures.drain(..self.departures.len().saturating_sub(DESTINATIONS_MAX));
         }
     }
 
-    pub(super) fn unconfirmed_departures(self) -> Vec<Departure> {
-        self.departures.into_iter().filter(|departure| !departure.is_confirmed).collect()
+    /// The departures that the operator or the archive does not know about yet.
+    pub(super) fn open_departures(self) -> Vec<Departure> {
+        self.departures.into_iter().filter(|it| !it.is_confirmed || !it.is_notified).collect()
     }
 
     /// Records that the log after `position` goes to this archive.

@@ -62,13 +62,16 @@ pub(super) fn notices(server: &Server<Replica>) -> Vec<Notice> {
         });
     }
     for departure in server.departures() {
-        let state = status.left_archives.get(&departure.url).cloned();
+        let state = status.left_archives.get(&departure.name()).cloned();
         let state = state.unwrap_or_else(|| LeftArchive::Unreachable("no response".to_owned()));
+        let advice = match departure.has_new_primary {
+            true => "and then recover this server's stranded writes",
+            false => "or confirm the change with `ombak archive leave`",
+        };
         let problem = format!(
-            "this server no longer writes to that archive. {state}. Restore archive_url, or confirm the change with \
-             `ombak archive leave`"
+            "this server no longer writes to that archive. {state}. Restore archive_url and its endpoint, {advice}"
         );
-        notices.push(Notice { name: "former archive".to_owned(), text: departure.url, problem: Some(problem) });
+        notices.push(Notice { name: "former archive".to_owned(), text: departure.name(), problem: Some(problem) });
     }
     notices
 }

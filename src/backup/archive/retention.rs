@@ -70,6 +70,18 @@ pub(super) async fn prune_superseded(own: &History, retention: Duration) -> Resu
     result
 }
 
+/// Whether a history has ended, has been pruned, and has no stranded writes.
+pub(super) async fn is_retired(history: &History) -> Result<bool, ArchiveError> {
+    if !history.marks().await?.is_pruned {
+        return Ok(false);
+    }
+    let tree = TreeReader::new(history.storage()).read_all().await?;
+    let cuts: Vec<_> = tree.candidates().into_iter().flat_map(|current| cut_off(&tree, current)).collect();
+    let ended = cuts.into_iter().find(|(node, _)| node.id == history.id && node.folder.end.is_some());
+    let Some((node, cut)) = ended else { return Ok(false) };
+    Ok(WriteCounter::default().stranded(history.storage(), node, cut).await?.is_none())
+}
+
 /// `current` and its ancestors, as long as each needs its predecessor to restore the whole retention period.
 async fn needed_ancestry<'a>(
     own: &History,

@@ -124,12 +124,17 @@ impl Roles {
     }
 
     /// Ends the reports about the archives that the server has left, and returns their URLs.
-    pub(crate) fn confirm_departures(&self) -> Result<Vec<String>, ArchiveError> {
+    pub(crate) fn confirm_departures(&self, is_forced: bool) -> Result<Vec<String>, ArchiveError> {
         let Some(server) = self.server().filter(|server| !server.departures().is_empty()) else {
             let reason = "there is no change to confirm: first restart the server with another archive_url, or none";
             return Err(ArchiveError::Refused(reason.to_owned()));
         };
-        let urls = server.departures().into_iter().map(|departure| departure.url).collect();
+        if !is_forced && server.departures().iter().any(|departure| departure.has_new_primary) {
+            let reason = "another server has taken over in the former archive, so both would pass /writez: see `ombak \
+                          status`. If that server is stopped or serves a separate database, add --force";
+            return Err(ArchiveError::Refused(reason.to_owned()));
+        }
+        let urls = server.departures().into_iter().map(|departure| departure.name()).collect();
         server.change_lineage(|lineage| lineage.departures.iter_mut().for_each(|it| it.is_confirmed = true))?;
         Ok(urls)
     }

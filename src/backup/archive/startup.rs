@@ -106,17 +106,14 @@ impl LineageFile {
         Ok(())
     }
 
-    /// Records the configured archive at startup. Returns the archives that the server has left without confirmation.
-    pub(crate) fn note_archive(&self, written: Option<&Storage>, endpoint: &str) -> Vec<Departure> {
+    /// Records the configured archive at startup. Returns the former archives that the server must still contact.
+    pub(crate) fn note_archive(&self, written: Option<&Storage>) -> Vec<Departure> {
         if self.exists() {
+            let (url, endpoint) = (written.map(Storage::url), written.map_or("", Storage::endpoint));
             // If this fails, the next start finds the same change.
-            drop(
-                self.update(|saved| {
-                    saved.iter_mut().for_each(|it| it.note_archive(written.map(Storage::url), endpoint))
-                }),
-            );
+            drop(self.update(|saved| saved.iter_mut().for_each(|it| it.note_archive(url, endpoint))));
         }
-        self.get().map(Lineage::unconfirmed_departures).unwrap_or_default()
+        self.get().map(Lineage::open_departures).unwrap_or_default()
     }
 
     /// Whether the store was restored, repaired or copied, and has not been archived since.

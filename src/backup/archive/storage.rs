@@ -32,6 +32,8 @@ const CONCURRENT_READS_MAX: usize = 128;
 #[derive(Clone)]
 pub(crate) struct Storage {
     url: Arc<str>,
+    /// The S3 endpoint. It is empty for Amazon and for a directory.
+    endpoint: Arc<str>,
     backend: Arc<dyn Backend>,
     /// The backend, if it is a directory.
     directory: Option<Directory>,
@@ -48,7 +50,7 @@ struct Observed {
 impl Storage {
     fn new(url: &str, backend: Arc<dyn Backend>, directory: Option<Directory>) -> Self {
         let url = url.trim_end_matches('/').into();
-        Self { url, backend, directory, patience: Duration::ZERO, observed: Arc::default() }
+        Self { url, endpoint: "".into(), backend, directory, patience: Duration::ZERO, observed: Arc::default() }
     }
 
     pub(crate) fn directory(url: &str, dir: PathBuf) -> Self {
@@ -61,7 +63,8 @@ impl Storage {
     /// # Errors
     /// When there are no credentials, or the options are invalid.
     pub(crate) fn s3(url: &str, options: &S3Options) -> Result<Self, String> {
-        Ok(Self::new(url, Arc::new(S3::new(options)?), None))
+        let endpoint = options.endpoint.as_deref().unwrap_or_default().trim_end_matches('/').into();
+        Ok(Self { endpoint, ..Self::new(url, Arc::new(S3::new(options)?), None) })
     }
 
     #[cfg(test)]
@@ -76,6 +79,10 @@ impl Storage {
 
     pub(crate) fn url(&self) -> &str {
         &self.url
+    }
+
+    pub(super) fn endpoint(&self) -> &str {
+        &self.endpoint
     }
 
     pub(super) fn is_directory(&self) -> bool {

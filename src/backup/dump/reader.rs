@@ -129,6 +129,19 @@ impl<R: Read> Reader<R> {
         Ok(names.into_iter().chain(has_more.then(|| "and more".to_owned())).collect())
     }
 
+    /// The names and values of the settings, or `None` if the dump has objects or Atomix keys.
+    pub(crate) fn settings_if_empty(mut self) -> Result<Option<Vec<(Bytes, Bytes)>>, DumpError> {
+        let mut settings = Vec::new();
+        while let Some(item) = self.next()? {
+            match item {
+                Item::Setting(Setting { name, value }) => settings.push((name, value)),
+                Item::Cell(_) | Item::MapEntry(_, _, MapEntry { value: Some(_), .. }) => return Ok(None),
+                Item::MapEntry(..) | Item::Object(_) | Item::UsedKey(_) => {}
+            }
+        }
+        Ok(Some(settings))
+    }
+
     /// The next item. `None` means that the whole dump is sound.
     pub(super) fn next(&mut self) -> Result<Option<Item>, DumpError> {
         if let Some(item) = self.ahead.take() {

@@ -29,11 +29,6 @@ pub struct Summary {
 }
 
 impl Summary {
-    /// Whether the dump has no objects and no Atomix keys.
-    pub(crate) fn has_no_data(&self) -> bool {
-        self.latest == Time::default() && self.map_keys == 0
-    }
-
     pub(crate) fn is_without_security(&self) -> bool {
         self.header.without_security
     }

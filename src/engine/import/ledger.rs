@@ -8,7 +8,7 @@ use crate::domain::content::Content;
 use crate::domain::delta::Delta;
 use crate::domain::dot::Time;
 use crate::domain::expiry::floors_over;
-use crate::domain::imported::{Generation, Last, Record, generation_of, put_bytes};
+use crate::domain::imported::{Generation, Last, Record, generation_of, put_bytes, take_bytes};
 use crate::domain::key::{BucketName, LEDGER_TYPE, ObjectName};
 use crate::domain::quorum::Level;
 use crate::domain::selection::{LiveCells, Selection};
@@ -44,8 +44,13 @@ pub(crate) enum Topic<'a> {
 }
 
 impl Topic<'_> {
-    pub(in crate::engine) fn is_merge_progress(name: &ObjectName) -> bool {
-        name.bucket.bucket_type == LEDGER_TYPE && matches!(name.bucket.bucket.first(), Some(b'm' | b'k'))
+    /// The object whose [`Record`] is stored in this ledger entry, if the entry is such a record.
+    pub(crate) fn recorded_object(entry: &ObjectName) -> Option<ObjectName> {
+        let group = &entry.bucket.bucket;
+        let mut bucket =
+            (entry.bucket.bucket_type == LEDGER_TYPE && group.starts_with(b"o")).then(|| group.slice(1..))?;
+        let bucket_type = take_bytes(&mut bucket)?;
+        Some(ObjectName { bucket: BucketName { bucket_type, bucket }, key: entry.key.clone() })
     }
 
     pub(in crate::engine) fn name(self) -> ObjectName {

@@ -44,6 +44,12 @@ impl Fork {
         self.winner.ombak(&[&["archive", "merge", "--history", &self.history], options].concat())
     }
 
+    #[track_caller]
+    fn expect_skip(&self, reason: &str) {
+        let output = self.merge(&[]);
+        assert!(output.status.code() == Some(3) && text(&output.stdout).contains(reason), "{output:?}");
+    }
+
     fn restart_winner(&mut self, env: Env) {
         self.winner.kill();
         self.winner = self.site.primary("winner", env);
@@ -234,8 +240,13 @@ fn an_expiry_on_the_losing_side_does_not_remove_a_renewed_object() {
     fork.loser.warnings();
     wait_until("the map has expired", || Client::of(&fork.loser).text("GET", &key("maps", "k"), "").0 == 404);
     post(&fork.loser, "k", None, json!({ "update": { "r_register": "new" } }));
+    // The map must not expire a second time.
+    fork.loser.kill();
+    fork.loser = fork.site.primary("loser", &[]);
+    fork.loser.warnings();
+    add(&fork.loser, "k", None, 100);
     fork.resolve();
-    succeeded(fork.merge(&[]));
+    fork.expect_skip("1 merged, 0 already present, 1 skipped");
     assert_eq!(value(&fork.winner, "k"), json!({ "n_counter": 11, "r_register": "new" }));
 }
 
@@ -301,4 +312,124 @@ fn a_primary_without_an_archive_skips_a_write_whose_retry_it_may_have_forgotten(
     assert!(merge().contains("0 merged, 1 already present, 1 skipped"));
     assert_eq!(value(&standby, "untouched"), json!({}));
     ignore_warnings([primary, standby]);
+}
+
+#[test]
+fn a_map_is_skipped_if_a_retried_replacement_has_changed_other_fields() {
+    let fork = Fork::after(&[], |server| post(server, "k", None, json!({ "update": { "r_register": "x" } })));
+    post(&fork.loser, "k", None, json!({ "update": { "r_register": "y", "n_counter": 5 } }));
+    let replacement = json!({ "r_register": "x", "n_counter": 20 });
+    for server in [&fork.loser, &fork.winner] {
+        let body = json!({ "value": replacement }).to_string();
+        assert_eq!(Client::of(server).send("PUT", &key("maps", "k"), &["Idempotency-Key: k"], &body).0, 204);
+    }
+    fork.resolve();
+    fork.expect_skip("retried replacement");
+    assert_eq!(value(&fork.winner, "k"), replacement);
+}
+
+#[test]
+fn a_key_that_is_used_again_after_its_retention_is_a_new_write() {
+    let fork = Fork::after(&[("OMBAK_IDEMPOTENCY_RETENTION_MS", "1s")], |_| ());
+    add(&fork.loser, "k", Some("hourly"), 1);
+    wait_until("the key has expired", || fork.loser.metric("ombak_idempotency_keys") == 0.0);
+    add(&fork.loser, "k", Some("hourly"), 1);
+    fork.resolve();
+    succeeded(fork.merge(&[]));
+    assert_eq!(value(&fork.winner, "k")["n_counter"], 2);
+}
+
+#[test]
+fn an_expired_write_does_not_change_a_new_object() {
+    let mut fork = Fork::after(&[], |_| ());
+    add(&fork.loser, "k", None, 90);
+    add(&fork.winner, "k", None, 5);
+    fork.resolve();
+    fork.restart_winner(&[("OMBAK_EXPIRE_AFTER_MS_DEFAULT", "3s")]);
+    wait_until("the map has expired", || Client::of(&fork.winner).text("GET", &key("maps", "k"), "").0 == 404);
+    add(&fork.winner, "k", None, 1);
+    fork.expect_skip("outlived its TTL");
+}
+
+#[test]
+fn a_dismissed_increment_does_not_return_with_a_later_one() {
+    let mut fork = Fork::after(&[], |server| add(server, "k", None, 1));
+    add(&fork.loser, "k", None, 100);
+    wait_until_shipped(&fork.loser);
+    fork.loser.kill();
+    fork.loser = fork.site.primary("loser", &[("OMBAK_ARCHIVE_INTERVAL_MS", "1h")]);
+    wait_until_shipped(&fork.loser);
+    add(&fork.loser, "k", None, 10);
+    fork.loser.warnings();
+    fork.loser.kill();
+    fork.winner.printed(&["promote", "--force"]);
+    succeeded(fork.site.archive(&["dismiss", "--history", &fork.history]));
+    assert!(succeeded(fork.merge(&[])).contains("dismissed earlier"));
+    fork.loser = fork.site.primary("loser", &[]);
+    fork.loser.warnings();
+    wait_until_shipped(&fork.loser);
+    succeeded(fork.merge(&[]));
+    assert_eq!(value(&fork.winner, "k")["n_counter"], 11);
+}
+
+#[test]
+fn an_import_copies_the_objects_that_a_merge_has_skipped() {
+    let (fork, source) = (Fork::after(&[], |_| ()), Server::start());
+    source.create_type("new", "{}");
+    done(&mut source.connect(), &put("new", "b", "k", "v"));
+    let address = source.address.to_string();
+    let import = ["import", "riak", "--from", &address, "--type", "new"];
+    succeeded(fork.loser.ombak(&import));
+    fork.resolve();
+    fork.expect_skip("not active here");
+    succeeded(fork.winner.ombak(&import));
+    assert_eq!(siblings(&fork.winner, "new/b", "k"), ["v"]);
+}
+
+#[test]
+fn the_offsets_of_another_server_are_not_merged() {
+    let fork = Fork::after(&[], |_| ());
+    let Fork { winner, loser, site, .. } = &fork;
+    [loser, winner].into_iter().for_each(|server| add(server, "k", Some("retried"), 100));
+    fork.resolve();
+    succeeded(fork.merge(&[]));
+    let take_over = |server: &Server, former: &Server| {
+        wait_until_shipped(former);
+        server.printed(&["promote", "--force"]);
+    };
+    wait_for_status(loser, "is a former primary");
+    take_over(loser, winner);
+    // The forced promotion gave the winner a second history, and the older one must be merged first.
+    wait_until("all of the winner's histories are merged", || {
+        let report = status(loser);
+        for rest in report.split("archive merge --history ").skip(1) {
+            loser.ombak(&["archive", "merge", "--history", &rest[..16]]);
+        }
+        !report.contains("PROBLEM")
+    });
+    wait_until_shipped(loser);
+    succeeded(site.restore("third", &[]));
+    let third = site.primary("third", &[]);
+    add(loser, "k", None, 1);
+    take_over(&third, loser);
+    succeeded(third.ombak(&["archive", "merge", "--history", &history_of(loser)]));
+    assert_eq!(value(&third, "k")["n_counter"], 101);
+    ignore_warnings([third]);
+}
+
+#[test]
+fn the_declared_types_of_a_second_database_are_compared() {
+    let site = Site::in_directory();
+    let [primary, second] = [("primary", "odd=map"), ("second", "odd=set")].map(|(name, types)| {
+        let server = site.primary(name, &[("OMBAK_BUCKET_TYPES", types)]);
+        wait_until_shipped(&server);
+        server
+    });
+    done(&mut second.connect(), &update("odd", "k", set(&["a"], &[])));
+    wait_until_shipped(&second);
+    primary.printed(&["promote", "--force"]);
+    let listed = text(&primary.ombak(&["archive", "merge", "--history", &history_of(&second)]).stdout);
+    assert!(listed.contains("defined differently"), "{listed}");
+    assert_eq!(primary.printed(&["keys", "odd/b"]), "");
+    ignore_warnings([primary, second]);
 }

@@ -29,7 +29,8 @@ fn a_primary_that_leaves_its_archive_tells_its_standbys_and_needs_a_confirmation
         standby.printed(&["promote", "--force"]);
         wait_for_status(&standby, "its primary has left the archive");
         wait_until("only the new primary gets clients", || writez([&primary, &standby]) == [503, 200]);
-        primary.printed(&["archive", "leave"]);
+        expect_refusal(primary.ombak(&["archive", "leave"]), "--force");
+        primary.printed(&["archive", "leave", "--force"]);
         ignore_warnings([primary, standby]);
         let primary = start();
         wait_until_healthy_with(&primary, 5);
@@ -158,7 +159,7 @@ fn an_empty_server_does_not_start_while_its_archive_is_unreachable() {
             refusal.is_finished() || site.s3.requests(&["list-type"]).len() > before + 3
         });
         site.s3.set(Fault::None);
-        assert!(refusal.join().unwrap().contains("the archive has data from the same host and path"));
+        assert!(refusal.join().unwrap().contains("the archive has data from this server name and path"));
     });
 }
 
@@ -210,4 +211,70 @@ fn retention_keeps_only_what_restores_need_of_a_superseded_history() {
     succeeded(site.archive(&["log", "b"]));
     assert_eq!(site.restored(&[]), State::after(10));
     ignore_warnings([new]);
+}
+
+#[test]
+fn a_changed_endpoint_is_announced_after_an_outage_even_if_it_was_confirmed() {
+    let (site, other) = (Site::new(), Site::new());
+    let (primary, standby) = (site.primary("primary", &[]), site.standby("standby", &[]));
+    stop(primary);
+    site.s3.set(Fault::Refuses);
+    let start = || site.primary("primary", &[("OMBAK_ARCHIVE_S3_ENDPOINT", &other.s3.endpoint)]);
+    let primary = start();
+    primary.printed(&["archive", "leave"]);
+    ignore_warnings([primary]);
+    let primary = start();
+    site.s3.set(Fault::None);
+    wait_for_status(&standby, "PROBLEM: the primary has left this archive");
+    ignore_warnings([primary, standby]);
+}
+
+#[test]
+fn a_primary_that_cannot_be_fenced_closes_its_connections_and_remembers_its_replacement() {
+    let site = Site::new();
+    let (primary, standby) = (site.primary("primary", &[]), site.standby("standby", &[]));
+    stop(primary);
+    let primary = site.start("primary", &[]);
+    let mut pooled = primary.connect();
+    pooled.expect_alive();
+    standby.printed(&["promote", "--force"]);
+    wait_until("the old primary fails /writez", || writez([&primary]) == [503]);
+    pooled.expect_end();
+    ignore_warnings([primary, standby]);
+    site.s3.set(Fault::Refuses);
+    let primary = site.start("primary", &[]);
+    assert_eq!(writez([&primary]), [503]);
+    ignore_warnings([primary]);
+}
+
+#[test]
+fn a_primary_that_began_empty_keeps_its_clients_beside_a_later_empty_server() {
+    let site = Site::in_directory();
+    let start = |name| {
+        let server = site.primary(name, &[]);
+        wait_until_shipped(&server);
+        server
+    };
+    let [first, second] = ["first", "second"].map(start);
+    second.printed(&["promote", "--force"]);
+    let third = start("third");
+    wait_for_status(&second, &history_of(&third));
+    assert_eq!(writez([&second, &third]), [200, 503]);
+    ignore_warnings([first, second, third]);
+}
+
+#[test]
+fn a_former_primary_does_not_upload_its_pruned_history_again() {
+    let site = Site::in_directory();
+    let old = site.primary("old", &[]);
+    let new = site.standby("new", &[("OMBAK_ARCHIVE_URL", &site.url), ("OMBAK_ARCHIVE_RETENTION_MS", "1s")]);
+    make(&old, 0..5);
+    let bases = site.pieces.join(history_of(&old)).join("bases");
+    new.printed(&["promote", "--lossless"]);
+    wait_until("the old history is pruned", || files(&bases).is_empty());
+    ignore_warnings([old, new]);
+    let old = site.primary("old", &[]);
+    wait_until_shipped(&old);
+    assert!(files(&bases).is_empty());
+    ignore_warnings([old]);
 }

@@ -16,7 +16,14 @@ use crate::store::embedded::own_files;
 /// # Errors
 /// The text for the user.
 pub(crate) fn storage(settings: &Settings, url: &str) -> Result<Storage, String> {
-    storage_at(settings, url, &settings.extra.archive_s3_endpoint)
+    storage_at(settings, url, &endpoint(settings))
+}
+
+/// The S3 endpoint from the configuration or the environment. It is empty for Amazon.
+pub(super) fn endpoint(settings: &Settings) -> String {
+    let variables = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"].map(|name| std::env::var(name).unwrap_or_default());
+    let mut choices = [settings.extra.archive_s3_endpoint.clone()].into_iter().chain(variables);
+    choices.find(|choice| !choice.is_empty()).unwrap_or_default()
 }
 
 pub(super) fn storage_at(settings: &Settings, url: &str, endpoint: &str) -> Result<Storage, String> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use self::config::{interval, map_choice, storage_at, warn_if_temporary};
+use self::config::{endpoint, interval, map_choice, storage_at, warn_if_temporary};
 use super::error::StartError;
 use super::restore::{CASSANDRA_WRITES_MAX, block_bytes_max, settling_time};
 use super::stores::OpenStore;
@@ -52,14 +52,16 @@ impl Running {
             Shipper::new(embedded, backlog, store.fence.clone(), store.lineage.clone(), options)
         });
         let mut left_archives = BTreeMap::new();
-        for left in store.lineage.note_archive(written.as_ref(), &extra.archive_s3_endpoint) {
-            tracing::warn!(
-                target: "ombak::server::archive",
-                url = left.url,
-                "this server no longer writes to its former archive: restore archive_url, or run `ombak archive leave`"
-            );
-            let storage = storage_at(settings, &left.url, left.endpoint.as_ref().unwrap_or(&extra.archive_s3_endpoint));
-            left_archives.insert(left.url, storage);
+        for left in store.lineage.note_archive(written.as_ref()) {
+            if !left.is_confirmed {
+                tracing::warn!(
+                    target: "ombak::server::archive",
+                    url = left.name(),
+                    "this server no longer writes to its former archive: see `ombak status`"
+                );
+            }
+            let storage = storage_at(settings, &left.url, &left.endpoint.clone().unwrap_or_else(|| endpoint(settings)));
+            left_archives.insert(left.name(), storage);
         }
         let options = Options {
             left_archives,

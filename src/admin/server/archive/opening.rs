@@ -126,9 +126,9 @@ impl<'a> Opening<'a> {
         match overview.own_history().filter(|_| !extra.archive_allow_empty_start) {
             None => Ok(()),
             Some(history) => Err(format!(
-                "the data directory is empty, but the archive has data from the same host and path, in {history}. Check \
-                 that the data volume is mounted. To restore the data, set archive_restore_if_empty = true. To start \
-                 with an empty database, start once with archive_allow_empty_start = true"
+                "the data directory is empty, but the archive has data from this server name and path, in {history}. \
+                 Check that the data volume is mounted. To restore the data, set archive_restore_if_empty = true. To \
+                 start with an empty database, start once with archive_allow_empty_start = true"
             )),
         }
     }

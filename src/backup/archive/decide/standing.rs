@@ -70,9 +70,14 @@ pub(in crate::backup::archive) fn conflict(tree: &Tree, own: &Node, allows_empty
 
 fn conflict_with_other_line(tree: &Tree, own: &Node, allows_empty_start: bool) -> Option<Conflict> {
     let (own_id, is_empty, is_side) = (own.id, own.record.reason == Reason::Empty, own.place().side_of.is_some());
-    match tree.candidates().into_iter().find(|other| other.place().line != own.place().line) {
+    let is_older = |other: &Node| {
+        let mut earlier = tree.nodes().filter(|it| (it.record.began, it.id) < (own.record.began, own.id));
+        earlier.any(|it| tree.leads_to(it.place().line, other.place().line))
+    };
+    let others = tree.candidates().into_iter().filter(|other| other.place().line != own.place().line);
+    match others.min_by_key(|other| !is_older(other)) {
         _ if own.folder.marks.dismissed.is_some() || (is_empty && allows_empty_start && !is_side) => None,
-        Some(other) if is_empty && !allows_empty_start => {
+        Some(other) if is_empty && !allows_empty_start && is_older(other) => {
             Some(Conflict::EmptyStart { own_id, other_id: other.id, other: other.to_string() })
         }
         Some(other) if is_side => Some(Conflict::SideBranch { own_id, other: other.to_string() }),

@@ -270,10 +270,11 @@ impl<L: Local> Primary<'_, L> {
         let (storage, id) = (self.history.storage(), self.history.id);
         let lineage = self.server.local.lineage().unwrap_or(self.lineage.clone());
         let is_known = lineage.known_archive() == Some(storage.url());
+        let endpoint = Some(storage.endpoint().to_owned());
         storage.initialize(!is_known).await?;
         let tree = watch.read().await?;
         let record = match (tree.node(id).and_then(|node| node.folder.record.clone()), lineage.source) {
-            (Some(_), None) if is_known && lineage.record.is_some() => return Ok(tree),
+            (Some(_), None) if is_known && lineage.record.is_some() && lineage.endpoint == endpoint => return Ok(tree),
             (Some(record), _) => record,
             (None, Some(source)) => {
                 // The directory must remember the history before the archive hears of it.
@@ -296,7 +297,9 @@ impl<L: Local> Primary<'_, L> {
         // An automatic restore accepts writes once its source is cleared, so a superfluous one is fenced first.
         let (tree, archive) = (watch.reader.read(|node| node.id == id).await?, Some(storage.url().to_owned()));
         self.stop_writes(tree.node(id).and_then(|own| replacement(&tree, own)));
-        self.server.change_lineage(|it| (it.source, it.record, it.archive) = (None, Some(record), archive))?;
+        self.server.change_lineage(|it| {
+            (it.source, it.record, it.archive, it.endpoint) = (None, Some(record), archive, endpoint)
+        })?;
         Ok(tree)
     }
 

@@ -83,7 +83,7 @@ pub(crate) struct Options {
     pub(crate) allows_empty_start: bool,
     /// Whether a standby leaves out the Atomix maps.
     pub(crate) is_partial_standby: bool,
-    /// The archives that the server has left, by URL, or why they cannot be used.
+    /// The archives that the server has left, by name, or why they cannot be used.
     pub(crate) left_archives: BTreeMap<String, std::result::Result<Storage, String>>,
 }
 
@@ -198,7 +198,7 @@ impl<L: Local> Server<L> {
 
     /// The archives that the server has left without the operator's confirmation.
     pub(crate) fn departures(&self) -> Vec<Departure> {
-        self.local.lineage().map(Lineage::unconfirmed_departures).unwrap_or_default()
+        self.local.lineage().into_iter().flat_map(|it| it.departures).filter(|it| !it.is_confirmed).collect()
     }
 
     /// Whether the server accepts writes, and knows of no other primary that clients should use instead.
@@ -206,13 +206,14 @@ impl<L: Local> Server<L> {
         let (is_outranked, departures) = (self.local.lineage().is_some_and(|it| it.is_outranked), self.departures());
         let status = self.status.borrow();
         let is_replaced = matches!(status.conflict, Some(Conflict::LaterPromotion { .. }))
-            || departures.iter().any(|it| status.left_archives.get(&it.url) == Some(&LeftArchive::HasNewPrimary));
+            || departures.iter().any(|it| it.has_new_primary);
         self.local.fence().cause().is_none() && !is_outranked && !is_replaced
     }
 
-    /// Whether a primary has tried to reach its archive, and each archive that it has left.
+    /// Whether a primary has tried to reach its archive, and each archive that it has left without confirmation.
     pub(crate) fn has_announced(&self, status: &Status) -> bool {
-        (status.has_checked || self.written.is_none()) && status.left_archives.len() == self.options.left_archives.len()
+        (status.has_checked || self.written.is_none())
+            && self.departures().iter().all(|it| status.left_archives.contains_key(&it.name()))
     }
 
     pub(crate) fn change_lineage(&self, change: impl FnOnce(&mut Lineage)) -> Result<()> {

@@ -1,14 +1,15 @@
 //! Merges the stranded writes of a superseded history into the running primary (`archive-format.md#merging`).
 
+mod retries;
 mod source;
 mod writer;
 
-use std::collections::HashMap;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use self::retries::Retries;
 use self::source::concurrent_log;
 use self::writer::Writer;
 use super::error::ArchiveError;
@@ -19,15 +20,12 @@ use super::plan::{Leg, Limit};
 use super::replica::Replica;
 use super::storage::Storage;
 use super::tree::{Node, Tree, TreeReader};
-use crate::domain::idempotency::{KeyId, UsedKey};
-use crate::domain::stranded::KeyUse;
 use crate::engine::Engine;
-use crate::store::embedded::LogEntry;
 
 pub(super) use self::source::StrandedLog;
 pub(crate) use self::writer::MergeSummary;
 
-/// The keys of this many writes are held in memory, which takes about 35 MB.
+/// The keys of this many writes are held in memory, which takes about 60 MB.
 const WRITES_PER_ROUND: u64 = 900_000;
 const UPLOAD_TIME_MAX: Duration = Duration::from_secs(60);
 /// How long a merge waits for `ombak status` to reflect it.
@@ -70,20 +68,28 @@ impl Merge<'_> {
         own: &Node,
         node: &Node,
     ) -> Result<MergeSummary, ArchiveError> {
-        let Some(log) = StrandedLog::find(storage, tree, own, node).await? else { return Ok(MergeSummary::default()) };
+        let was_dismissed = node.folder.marks.dismissed_writes().is_some();
+        let Some(log) = StrandedLog::find(storage, tree, own, node).await? else {
+            return Ok(MergeSummary { was_dismissed, ..MergeSummary::default() });
+        };
         self.engine.open_ledger().await?;
+        for (name, value) in &log.settings {
+            writer.compare_initial_record(name, value).await?;
+        }
+        let discarded = log.discarded(tree, own, node).await?;
+        writer.discard(discarded.as_ref()).await?;
+        let mut earlier = Vec::from_iter(discarded);
         for round in rounds(&log.leg) {
             upload_backlog(server).await?;
             let (concurrent, is_complete) = concurrent_log(storage, tree, own, node).await?;
-            let used = used_keys(&round, &concurrent).await?;
-            let unused = if is_complete { KeyUse::Unused } else { KeyUse::Unknown };
+            let retries = Retries::find(&earlier, &round, &concurrent, is_complete).await?;
             let mut writes = round.writes();
             while let Some((position, _, entry)) = writes.next().await? {
-                let fingerprint = key_of(&entry).and_then(|key| *used.get(&key.id)?);
-                writer.merge(position, entry, fingerprint.map_or(unused, KeyUse::Used)).await?;
+                writer.merge(position, entry, &retries).await?;
             }
+            earlier.push(round);
         }
-        let summary = MergeSummary { has_gap: !log.is_complete, ..writer.finish().await? };
+        let summary = MergeSummary { has_gap: !log.is_complete, was_dismissed, ..writer.finish().await? };
         if !self.is_dry_run {
             upload_backlog(server).await?;
             if summary.is_complete() {
@@ -105,34 +111,6 @@ fn rounds(leg: &Leg) -> Vec<Leg> {
         Leg { history: leg.history.clone(), from, segments: segments.copied().collect(), until }
     };
     (first..end).step_by(WRITES_PER_ROUND as usize).map(round).collect()
-}
-
-fn key_of(entry: &LogEntry) -> Option<UsedKey> {
-    match entry {
-        LogEntry::Keyed(key, ..) => Some(*key),
-        LogEntry::Delta(_, delta) => Some(UsedKey::of_dot(delta.dot)),
-        _ => None,
-    }
-}
-
-/// For the key of each stranded write, the fingerprint with which the primary's log has used it. The store alone
-/// cannot tell, because its keys expire.
-async fn used_keys(stranded: &Leg, concurrent: &[Leg]) -> Result<HashMap<KeyId, Option<u64>>, ArchiveError> {
-    let (mut used, mut writes) = (HashMap::new(), stranded.writes());
-    while let Some((_, _, entry)) = writes.next().await? {
-        used.extend(key_of(&entry).map(|key| (key.id, None)));
-    }
-    for leg in concurrent {
-        let mut writes = leg.writes();
-        while let Some((_, _, entry)) = writes.next().await? {
-            if let Some(key) = key_of(&entry)
-                && let Some(fingerprint) = used.get_mut(&key.id)
-            {
-                *fingerprint = Some(key.fingerprint);
-            }
-        }
-    }
-    Ok(used)
 }
 
 async fn upload_backlog(server: &Server<Replica>) -> Result<(), ArchiveError> {

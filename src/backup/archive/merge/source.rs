@@ -1,5 +1,7 @@
 //! Finds the parts of the archive that a merge reads.
 
+use bytes::Bytes;
+
 use crate::backup::archive::base::Manifest;
 use crate::backup::archive::chain::{Chain, Clones};
 use crate::backup::archive::decide::losses::{cut_off, log_start};
@@ -18,11 +20,15 @@ use crate::backup::dump;
 /// A larger base backup is assumed to contain objects.
 const EMPTY_BASE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
+type Settings = Vec<(Bytes, Bytes)>;
+
 /// The stranded writes of a history, up to the first gap in its log.
 pub(in crate::backup::archive) struct StrandedLog {
     pub(crate) leg: Leg,
     /// Whether the history is not known to have any later write.
     pub(crate) is_complete: bool,
+    /// The settings that a second database had before its log began.
+    pub(super) settings: Settings,
 }
 
 impl StrandedLog {
@@ -57,8 +63,8 @@ impl StrandedLog {
             }
         }
         let history = History::new(storage.clone(), id);
-        let after = match cut {
-            Some(cut) => cut,
+        let (after, settings) = match cut {
+            Some(cut) => (cut, Vec::new()),
             None => empty_start(&history, tree, own, node).await?.ok_or_else(|| {
                 ArchiveError::Refused(format!(
                     "the archive does not show which writes of history {id:016x} this server lacks, so a merge could \
@@ -69,7 +75,20 @@ impl StrandedLog {
         };
         let end = archived_end(storage, node).await?.max(node.known_end());
         let leg = leg_between(&history, after, end).await?;
-        Ok(Some(Self { is_complete: leg.end().position >= end && !node.has_unarchived_primary(), leg }))
+        Ok(Some(Self { is_complete: leg.end().position >= end && !node.has_unarchived_primary(), leg, settings }))
+    }
+
+    /// The preceding writes that `own` has not inherited: they were merged, dismissed or rolled back. Returns `None` if
+    /// the archive no longer has them all.
+    pub(super) async fn discarded(&self, tree: &Tree, own: &Node, node: &Node) -> Result<Option<Leg>, ArchiveError> {
+        let (history, cut) = (&self.leg.history, self.leg.from.position);
+        let branch = tree.ancestry(own).filter_map(|it| it.record.parent).find(|branch| branch.history == node.id);
+        let inherited = match branch {
+            Some(branch) => branch.point.position,
+            None => empty_start(history, tree, own, node).await?.map_or(0, |(position, _)| position),
+        };
+        let leg = leg_between(history, inherited.max(log_start(node)), cut).await?;
+        Ok((leg.end().position >= cut).then_some(leg))
     }
 
     /// Ends the reports about these writes. The primary must have archived them in its own history.
@@ -80,7 +99,12 @@ impl StrandedLog {
 }
 
 /// The start of the log of a second database that began empty beside `own`. All its data is in that log.
-async fn empty_start(history: &History, tree: &Tree, own: &Node, node: &Node) -> Result<Option<u64>, ArchiveError> {
+async fn empty_start(
+    history: &History,
+    tree: &Tree,
+    own: &Node,
+    node: &Node,
+) -> Result<Option<(u64, Settings)>, ArchiveError> {
     let is_later = tree.ancestry(own).any(|it| it.record.began < node.record.began);
     let began_empty = matches!(node.record.reason, Reason::New | Reason::Empty);
     let Some(&base) = node.folder.bases.first().filter(|_| is_later && began_empty) else { return Ok(None) };
@@ -89,9 +113,9 @@ async fn empty_start(history: &History, tree: &Tree, own: &Node, node: &Node) ->
         return Ok(None);
     }
     let reader = manifest.open(history, base);
-    let verified = blocking(move || Ok(dump::verify(reader, EMPTY_BASE_BYTES_MAX))).await;
-    let summary = verified.map_err(|error| ArchiveError::Refused(error.to_string()))??;
-    Ok(summary.has_no_data().then_some(base.position))
+    let read = move || dump::Reader::open(reader, EMPTY_BASE_BYTES_MAX).and_then(dump::Reader::settings_if_empty);
+    let settings = blocking(move || Ok(read())).await.map_err(|error| ArchiveError::Refused(error.to_string()))??;
+    Ok(settings.map(|settings| (base.position, settings)))
 }
 
 /// The log that `own` has and `other` lacks, and whether all of it is in the archive.

@@ -7,13 +7,15 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
+use super::retries::Retries;
 use crate::backup::archive::error::ArchiveError;
+use crate::backup::archive::plan::Leg;
 use crate::domain::delta::Delta;
 use crate::domain::idempotency::UsedKey;
 use crate::domain::key::{LEDGER_TYPE, ObjectName};
 use crate::domain::printable;
 use crate::domain::stranded::{KeyUse, Outcome, StrandedWrite, Unmergeable};
-use crate::engine::{Engine, decode_bucket_record, record_text};
+use crate::engine::{Engine, Topic, decode_bucket_record, record_text};
 use crate::store::embedded::LogEntry;
 use crate::store::records;
 use crate::support::receipt::Receipt;
@@ -30,6 +32,8 @@ pub(crate) struct MergeSummary {
     pub(crate) skipped: u64,
     /// Whether later writes are missing from the history's log.
     pub(crate) has_gap: bool,
+    /// Whether earlier writes were merged or dismissed, and are therefore not counted.
+    pub(crate) was_dismissed: bool,
 }
 
 impl MergeSummary {
@@ -48,6 +52,10 @@ pub(super) struct Writer<'a> {
     types: HashMap<Bytes, Option<Unmergeable>>,
     lines: mpsc::Sender<String>,
     listed: HashSet<u64>,
+    /// For the hashed name of each object with a skipped write, whether such a write may have reset its counters.
+    incomplete: HashMap<u64, bool>,
+    /// Whether the archive lacks discarded writes, whose increments may be part of any counter cell.
+    lacks_offsets: bool,
     summary: MergeSummary,
     receipt: Receipt,
 }
@@ -60,16 +68,48 @@ impl<'a> Writer<'a> {
         records: Vec<(Bytes, Bytes)>,
         lines: mpsc::Sender<String>,
     ) -> Self {
-        let (types, listed, summary) = Default::default();
-        Self { engine, history, is_dry_run, records, types, lines, listed, summary, receipt: Receipt::until_synced() }
+        let (types, listed, incomplete, lacks_offsets, summary) = Default::default();
+        Self {
+            engine,
+            history,
+            is_dry_run,
+            records,
+            types,
+            lines,
+            listed,
+            incomplete,
+            lacks_offsets,
+            summary,
+            receipt: Receipt::until_synced(),
+        }
     }
 
-    pub(super) async fn merge(&mut self, position: u64, entry: LogEntry, key_use: KeyUse) -> Result<(), ArchiveError> {
+    /// Records offsets for writes that were dismissed or rolled back. `leg` is `None` if the archive lacks them.
+    pub(super) async fn discard(&mut self, leg: Option<&Leg>) -> Result<(), ArchiveError> {
+        self.lacks_offsets = leg.is_none();
+        let Some(mut writes) = leg.map(Leg::writes) else { return Ok(()) };
+        while let Some((position, _, entry)) = writes.next().await? {
+            let (LogEntry::Delta(name, delta) | LogEntry::Keyed(_, name, delta)) = entry else { continue };
+            let (key, exclusion) = (UsedKey::of_dot(delta.dot), Some(Unmergeable::Discarded));
+            let write = StrandedWrite { history: self.history, position, key, delta, exclusion };
+            if write.may_use_offsets() && name.bucket.bucket_type != LEDGER_TYPE {
+                self.apply(&name, &name, &write, KeyUse::Unknown).await?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn merge(
+        &mut self,
+        position: u64,
+        entry: LogEntry,
+        retries: &Retries,
+    ) -> Result<(), ArchiveError> {
         match entry {
             LogEntry::Delta(name, delta) => {
-                self.merge_object(position, UsedKey::of_dot(delta.dot), name, delta, key_use).await?;
+                self.merge_object(position, UsedKey::of_dot(delta.dot), name, delta, retries).await?;
             }
-            LogEntry::Keyed(key, name, delta) => self.merge_object(position, key, name, delta, key_use).await?,
+            LogEntry::Keyed(key, name, delta) => self.merge_object(position, key, name, delta, retries).await?,
             LogEntry::UsedKeys(keys) if !self.is_dry_run => {
                 self.engine.merge_stranded_keys(self.history, position, &keys, &mut self.receipt).await?;
             }
@@ -95,31 +135,78 @@ impl<'a> Writer<'a> {
         key: UsedKey,
         name: ObjectName,
         delta: Delta,
-        key_use: KeyUse,
+        retries: &Retries,
     ) -> Result<(), ArchiveError> {
-        let (engine, bucket) = (self.engine, &name.bucket);
-        let of_type = self.types.entry(Bytes::copy_from_slice(&bucket.bucket_type));
-        let outcome = match *of_type.or_insert_with(|| engine.unmergeable_type(&bucket.bucket_type)) {
-            Some(reason) => Outcome::Skipped(reason),
-            None => {
-                let write = StrandedWrite { history: self.history, position, key, delta };
-                engine.merge_stranded(&name, &write, key_use, self.is_dry_run, &mut self.receipt).await?
+        let (key, bucket) = (retries.key_for(position, key, &delta), &name.bucket);
+        let mut write = StrandedWrite { history: self.history, position, key, delta, exclusion: None };
+        if bucket.bucket_type == LEDGER_TYPE {
+            // An import record follows its object. All other entries describe only the other server's store.
+            if let Some(object) = Topic::recorded_object(&name)
+                && !self.incomplete.contains_key(&self.hash_of(&object))
+            {
+                self.apply(&name, &object, &write, retries.use_of(key)).await?;
             }
-        };
-        if bucket.bucket_type != LEDGER_TYPE {
-            let bucket = format!("{}/{}", printable::line(&bucket.bucket_type), printable::line(&bucket.bucket));
-            self.note(outcome, [bucket, printable::line(&name.key)]).await;
+            return Ok(());
+        }
+        let lacks_reset = self.incomplete.get(&self.hash_of(&name)) == Some(&true);
+        if retries.has_diverged(&name) {
+            write.exclusion = Some(Unmergeable::RetryDiffers);
+        } else if write.has_increments() && (lacks_reset || self.lacks_offsets) {
+            write.exclusion = Some(Unmergeable::UnknownAmount);
+        }
+        let outcome = self.apply(&name, &name, &write, retries.use_of(key)).await?;
+        let bucket = format!("{}/{}", printable::line(&bucket.bucket_type), printable::line(&bucket.bucket));
+        self.note(outcome, [bucket, printable::line(&name.key)]).await;
+        Ok(())
+    }
+
+    /// Passes a write to the engine. `name` is either `object` or its import record.
+    async fn apply(
+        &mut self,
+        name: &ObjectName,
+        object: &ObjectName,
+        write: &StrandedWrite,
+        key_use: KeyUse,
+    ) -> Result<Outcome, ArchiveError> {
+        let (engine, bucket_type) = (self.engine, &object.bucket.bucket_type);
+        let of_type = self.types.entry(Bytes::copy_from_slice(bucket_type));
+        if let Some(reason) = *of_type.or_insert_with(|| engine.unmergeable_type(bucket_type)) {
+            return Ok(Outcome::Skipped(reason));
+        }
+        let outcome = engine.merge_stranded(name, write, key_use, self.is_dry_run, &mut self.receipt).await?;
+        if matches!(outcome, Outcome::Skipped(reason) if reason.is_reported() || write.may_reset_counters()) {
+            let hash = self.hash_of(object);
+            *self.incomplete.entry(hash).or_default() |= write.may_reset_counters();
+        }
+        Ok(outcome)
+    }
+
+    fn hash_of(&self, name: &ObjectName) -> u64 {
+        self.incomplete.hasher().hash_one(name)
+    }
+
+    /// Compares a setting that a second database began with. Every server creates bucket types at startup, so a type is
+    /// reported only through the writes to it.
+    pub(super) async fn compare_initial_record(&mut self, name: &Bytes, value: &Bytes) -> Result<(), ArchiveError> {
+        if name.starts_with(records::TYPES.as_bytes()) {
+            return self.compare_type(name, value);
+        }
+        self.compare_record(name, Some(value.clone())).await
+    }
+
+    fn compare_type(&mut self, name: &Bytes, value: &Bytes) -> Result<(), ArchiveError> {
+        if let Some((type_name, stranded)) = decode_bucket_record(name, value)?.filter(|(_, stranded)| stranded.active)
+            && let Some(own) = self.engine.buckets().type_props(&type_name)
+            && (own.datatype != stranded.props.datatype || own.is_consistent() != stranded.props.is_consistent())
+        {
+            self.types.insert(type_name, Some(Unmergeable::DifferentType));
         }
         Ok(())
     }
 
     async fn compare_record(&mut self, name: &Bytes, value: Option<Bytes>) -> Result<(), ArchiveError> {
-        let stranded_type = value.as_ref().map(|value| decode_bucket_record(name, value)).transpose()?.flatten();
-        if let Some((type_name, stranded)) = stranded_type.filter(|(_, stranded)| stranded.active)
-            && let Some(own) = self.engine.buckets().type_props(&type_name)
-            && (own.datatype != stranded.props.datatype || own.is_consistent() != stranded.props.is_consistent())
-        {
-            self.types.insert(type_name, Some(Unmergeable::DifferentType));
+        if let Some(value) = &value {
+            self.compare_type(name, value)?;
         }
         let is_equal = self.records.iter().find(|(own, _)| own == name).map(|(_, own)| own) == value.as_ref();
         let outcome = if is_equal { Outcome::Present } else { Outcome::Skipped(Unmergeable::Setting) };
@@ -131,6 +218,7 @@ impl<'a> Writer<'a> {
         let (count, line) = match outcome {
             Outcome::Merged => (&mut self.summary.merged, self.is_dry_run.then(|| format!("merge\t{bucket}\t{key}"))),
             Outcome::Present => (&mut self.summary.present, None),
+            Outcome::Skipped(reason) if !reason.is_reported() => return,
             Outcome::Skipped(reason) => (&mut self.summary.skipped, Some(format!("skip\t{bucket}\t{key}\t{reason}"))),
         };
         *count += 1;

@@ -63,7 +63,7 @@ impl S3 {
         if !region.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)) {
             return Err(format!("the region {region:?} may contain only letters, digits, hyphens and underscores"));
         }
-        let endpoint = options.endpoint.clone().or_else(|| variable(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]));
+        let endpoint = options.endpoint.clone();
         let builder = AmazonS3Builder::new()
             .with_bucket_name(&options.bucket)
             .with_region(region)

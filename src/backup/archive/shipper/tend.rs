@@ -15,7 +15,7 @@ use crate::backup::archive::heartbeat::Heartbeat;
 use crate::backup::archive::history::History;
 use crate::backup::archive::lineage::Lineage;
 use crate::backup::archive::names::Point;
-use crate::backup::archive::retention::{delete_parts, prune, prune_superseded};
+use crate::backup::archive::retention::{delete_parts, is_retired, prune, prune_superseded};
 use crate::backup::archive::time::Moment;
 use crate::backup::dump::Backup;
 use crate::support::budget::{Allowance, MemoryBudget};
@@ -134,6 +134,13 @@ impl Shipper {
         let before = self.backlog.state();
         let bases = history.bases().await?;
         let Some(&base) = bases.last() else {
+            if self.is_replaced() && is_retired(history).await? {
+                // The new primary has deleted this history's data on purpose, so nothing needs to be uploaded again.
+                let time = self.last_base_time().unwrap_or_default();
+                let base = Point { position: before.position, time, run: lineage.run_of(before.position) };
+                self.progress().note_whole(Whole { base, base_bytes: 0, log_bytes: 0, losses: before.losses }, time);
+                return Ok(Found::Whole(bases));
+            }
             if let Some(start) = lineage.record.as_ref().and_then(|record| record.start) {
                 let tip = Chain::follow(start, history.segments(start.position).await?, &mut Clones::default()).tip;
                 self.backlog.skip_through(if lineage.owns(tip, before.position) { tip } else { start }.position);
