@@ -32,13 +32,59 @@ pub(super) struct Lineage {
     /// The latest archive URLs in order of use, each with the position after which the log was uploaded there.
     #[serde(default)]
     destinations: Vec<(String, u64)>,
+    /// The S3 endpoint of `archive`. Releases up to 0.4.0 did not record it.
+    pub(super) endpoint: Option<String>,
+    #[serde(default)]
+    pub(super) departures: Vec<Departure>,
+    /// Whether the archive has last shown that clients belong on another primary.
+    #[serde(default)]
+    pub(super) is_outranked: bool,
+}
+
+/// An archive that a primary has stopped writing to.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Departure {
+    pub(crate) url: String,
+    pub(crate) endpoint: Option<String>,
+    pub(super) history: u64,
+    pub(crate) is_confirmed: bool,
+    /// Whether the archive's standbys can no longer trust this server's last clean stop.
+    pub(super) is_notified: bool,
+    pub(super) has_new_primary: bool,
+}
+
+impl Departure {
+    pub(crate) fn name(&self) -> String {
+        match self.endpoint.as_deref() {
+            None | Some("") => self.url.clone(),
+            Some(endpoint) => format!("{} at {endpoint}", self.url),
+        }
+    }
+
+    fn is_from(&self, url: Option<&str>, endpoint: &str) -> bool {
+        Some(self.url.as_str()) == url && self.endpoint.as_deref().is_none_or(|own| own == endpoint)
+    }
 }
 
 impl Lineage {
     pub(super) fn new(actor: u64, history: u64, now: Moment, source: Source) -> Self {
         let (record, promotion, withdrawn, archive, last_base, destinations) = Default::default();
         let (runs, source) = (vec![(now.0, 0)], Some(source));
-        Self { actor, history, runs, source, record, promotion, withdrawn, archive, last_base, destinations }
+        Self {
+            actor,
+            history,
+            runs,
+            source,
+            record,
+            promotion,
+            withdrawn,
+            archive,
+            last_base,
+            destinations,
+            endpoint: None,
+            departures: Vec::new(),
+            is_outranked: false,
+        }
     }
 
     /// Begins the run of this process in a store with this actor. A copy gets `new_history`.
@@ -50,6 +96,7 @@ impl Lineage {
         self.runs.drain(..self.runs.len().saturating_sub(RUNS_MAX));
         if std::mem::replace(&mut self.actor, actor) != actor {
             self.branch(new_history, Reason::Copy);
+            self.departures.clear();
         }
     }
 
@@ -68,6 +115,32 @@ impl Lineage {
 
     pub(super) fn known_archive(&self) -> Option<&str> {
         self.archive.as_deref().or(self.last_base.as_ref().map(|(url, _)| url.as_str()))
+    }
+
+    /// Compares the configured archive with the one that has this directory's history.
+    pub(super) fn note_archive(&mut self, url: Option<&str>, endpoint: &str) {
+        self.departures.retain(|departure| !departure.is_from(url, endpoint));
+        let Some(known) = self.known_archive().map(str::to_owned) else { return };
+        self.is_outranked &= Some(known.as_str()) == url;
+        let left = Departure {
+            url: known,
+            endpoint: self.endpoint.clone(),
+            history: self.history,
+            is_confirmed: false,
+            is_notified: false,
+            has_new_primary: false,
+        };
+        let is_new = !left.is_from(url, endpoint) && self.departures.iter().all(|it| it.name() != left.name());
+        // A copy or a restore is an independent database until its history is in the archive.
+        if is_new && self.source.is_none() && self.promotion.is_none() {
+            self.departures.push(left);
+            self.departures.drain(..self.departures.len().saturating_sub(DESTINATIONS_MAX));
+        }
+    }
+
+    /// The departures that the operator or the archive does not know about yet.
+    pub(super) fn open_departures(self) -> Vec<Departure> {
+        self.departures.into_iter().filter(|it| !it.is_confirmed || !it.is_notified).collect()
     }
 
     /// Records that the log after `position` goes to this archive.

@@ -12,6 +12,8 @@ pub(super) enum Mark {
         start: u64,
         position: u64,
     },
+    /// That run writes to another archive, or to none.
+    Left(u64),
     /// Another server asks whether the primary is running.
     Ping(u64),
     Pong(u64),
@@ -19,6 +21,8 @@ pub(super) enum Mark {
     Dismissed(Dismissal),
     /// An operator has confirmed that this history's line is a separate database.
     Separate,
+    /// Retention has deleted this superseded history's data.
+    Pruned,
 }
 
 /// The extent of a history's log when its stranded writes were dismissed. The default dismisses no writes.
@@ -38,7 +42,9 @@ pub(super) struct Marks {
     pub(super) pongs: u64,
     pub(super) dismissed: Option<Dismissal>,
     pub(super) is_separate: bool,
+    pub(super) is_pruned: bool,
     last_stop: Option<(u64, u64)>,
+    last_left: Option<u64>,
 }
 
 impl Mark {
@@ -46,6 +52,8 @@ impl Mark {
         match self {
             Self::Start(start) => format!("{MARKS}/start-{start}"),
             Self::Stop { start, position } => format!("{MARKS}/stop-{start}-{position}"),
+            Self::Left(start) => format!("{MARKS}/left-{start}"),
+            Self::Pruned => format!("{MARKS}/pruned"),
             Self::Ping(number) => format!("{MARKS}/ping-{number}"),
             Self::Pong(number) => format!("{MARKS}/pong-{number}"),
             Self::Dismissed(Dismissal { archived_end, known_end }) => {
@@ -67,6 +75,8 @@ impl Mark {
             ("pong", &[number]) => Self::Pong(number),
             ("dismissed", &[archived_end, known_end]) => Self::Dismissed(Dismissal { archived_end, known_end }),
             ("separate", []) => Self::Separate,
+            ("left", &[start]) => Self::Left(start),
+            ("pruned", []) => Self::Pruned,
             _ => return None,
         })
     }
@@ -91,6 +101,8 @@ impl Marks {
                     all.known_end = all.known_end.max(dismissal.known_end);
                 }
                 Mark::Separate => marks.is_separate = true,
+                Mark::Left(start) => marks.last_left = marks.last_left.max(Some(start)),
+                Mark::Pruned => marks.is_pruned = true,
                 Mark::Ping(_) => {}
             }
         }
@@ -102,6 +114,11 @@ impl Marks {
         self.last_stop.filter(|(start, _)| *start == self.starts).map(|(_, position)| position)
     }
 
+    /// Whether the primary's latest run does not write to this archive.
+    pub(super) fn has_left(self) -> bool {
+        self.last_left == Some(self.starts)
+    }
+
     /// Whether the primary has started or answered a ping since the `earlier` marks.
     pub(super) fn show_life_since(self, earlier: Self) -> bool {
         self.starts > earlier.starts || self.pongs > earlier.pongs
@@ -111,9 +128,11 @@ impl Marks {
     pub(super) fn outdate(self, mark: Mark) -> bool {
         const KEPT: u64 = 8;
         match mark {
-            Mark::Start(start) | Mark::Stop { start, .. } => start < self.starts.saturating_sub(KEPT),
+            Mark::Start(start) | Mark::Left(start) | Mark::Stop { start, .. } => {
+                start < self.starts.saturating_sub(KEPT)
+            }
             Mark::Ping(number) | Mark::Pong(number) => number < self.pongs.saturating_sub(KEPT),
-            Mark::Dismissed(_) | Mark::Separate => false,
+            Mark::Pruned | Mark::Dismissed(_) | Mark::Separate => false,
         }
     }
 }

@@ -17,6 +17,7 @@ use super::error::ArchiveError;
 use super::s3::{S3, S3Options};
 use crate::domain::printable;
 
+const SAME_USER_HINT: &str = "; all servers of a directory archive need the same numeric user ID";
 /// An error response can be a whole web page.
 const REASON_CHARS_MAX: usize = 600;
 /// How long a patient handle retries an operation after its first failure.
@@ -31,6 +32,8 @@ const CONCURRENT_READS_MAX: usize = 128;
 #[derive(Clone)]
 pub(crate) struct Storage {
     url: Arc<str>,
+    /// The S3 endpoint. It is empty for Amazon and for a directory.
+    endpoint: Arc<str>,
     backend: Arc<dyn Backend>,
     /// The backend, if it is a directory.
     directory: Option<Directory>,
@@ -47,7 +50,7 @@ struct Observed {
 impl Storage {
     fn new(url: &str, backend: Arc<dyn Backend>, directory: Option<Directory>) -> Self {
         let url = url.trim_end_matches('/').into();
-        Self { url, backend, directory, patience: Duration::ZERO, observed: Arc::default() }
+        Self { url, endpoint: "".into(), backend, directory, patience: Duration::ZERO, observed: Arc::default() }
     }
 
     pub(crate) fn directory(url: &str, dir: PathBuf) -> Self {
@@ -60,7 +63,8 @@ impl Storage {
     /// # Errors
     /// When there are no credentials, or the options are invalid.
     pub(crate) fn s3(url: &str, options: &S3Options) -> Result<Self, String> {
-        Ok(Self::new(url, Arc::new(S3::new(options)?), None))
+        let endpoint = options.endpoint.as_deref().unwrap_or_default().trim_end_matches('/').into();
+        Ok(Self { endpoint, ..Self::new(url, Arc::new(S3::new(options)?), None) })
     }
 
     #[cfg(test)]
@@ -75,6 +79,10 @@ impl Storage {
 
     pub(crate) fn url(&self) -> &str {
         &self.url
+    }
+
+    pub(super) fn endpoint(&self) -> &str {
+        &self.endpoint
     }
 
     pub(super) fn is_directory(&self) -> bool {
@@ -223,7 +231,8 @@ impl Storage {
             };
             if first_failure.get_or_insert_with(Instant::now).elapsed() >= self.patience || !self.may_recover(&error) {
                 let reason = printable::line(error.to_string().chars().take(REASON_CHARS_MAX).collect::<String>());
-                return Err(ArchiveError::Storage(format!("cannot {verb} {}/{key}: {reason}", self.url)));
+                let hint = if is_refusal(&error) && self.is_directory() { SAME_USER_HINT } else { "" };
+                return Err(ArchiveError::Storage(format!("cannot {verb} {}/{key}: {reason}{hint}", self.url)));
             }
             sleep(pause).await;
             pause = PAUSE_MAX.min(pause * 2);

@@ -1,13 +1,15 @@
 //! Starts and stops the server's role as a primary or a standby of an archive.
 
 mod config;
+mod disconnect;
 mod opening;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::timeout;
 
-use self::config::{interval, map_choice, warn_if_temporary};
+use self::config::{endpoint, interval, map_choice, storage_at, warn_if_temporary};
 use super::error::StartError;
 use super::restore::{CASSANDRA_WRITES_MAX, block_bytes_max, settling_time};
 use super::stores::OpenStore;
@@ -21,6 +23,7 @@ use crate::support::telemetry::task::{self, AbortOnDropHandle};
 
 pub(super) use self::config::Archives;
 pub(crate) use self::config::storage;
+pub(super) use self::disconnect::disconnect_when_replaced;
 pub(super) use self::opening::Opening;
 
 /// How long a stopping server waits for the archive to receive the last writes.
@@ -48,7 +51,20 @@ impl Running {
             };
             Shipper::new(embedded, backlog, store.fence.clone(), store.lineage.clone(), options)
         });
+        let mut left_archives = BTreeMap::new();
+        for left in store.lineage.note_archive(written.as_ref()) {
+            if !left.is_confirmed {
+                tracing::warn!(
+                    target: "ombak::server::archive",
+                    url = left.name(),
+                    "this server no longer writes to its former archive: see `ombak status`"
+                );
+            }
+            let storage = storage_at(settings, &left.url, &left.endpoint.clone().unwrap_or_else(|| endpoint(settings)));
+            left_archives.insert(left.name(), storage);
+        }
         let options = Options {
+            left_archives,
             interval: interval(settings),
             origin,
             preferred_history: parse_history(&extra.standby_of_history).ok(),
@@ -88,8 +104,14 @@ impl Running {
     }
 
     /// Gives the archive some time to receive the last writes.
-    pub(super) async fn finish(self) {
-        if timeout(LAST_WRITES_TIME, self.roles.stop()).await.is_err() {
+    pub(super) async fn finish(self, interrupt: impl Future<Output = ()>) {
+        let is_finished = tokio::select! {
+            biased;
+            stopped = timeout(LAST_WRITES_TIME, self.roles.stop()) => stopped.is_ok(),
+            () = interrupt => false,
+        };
+        if !is_finished {
+            self.roles.report_unarchived_writes();
             tracing::warn!(target: "ombak::server::archive", "the archive may lack the last writes until the next start");
         }
         // Otherwise the task would see the store or the runtime end, and report that as a failure.

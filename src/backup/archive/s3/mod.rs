@@ -63,7 +63,7 @@ impl S3 {
         if !region.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)) {
             return Err(format!("the region {region:?} may contain only letters, digits, hyphens and underscores"));
         }
-        let endpoint = options.endpoint.clone().or_else(|| variable(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]));
+        let endpoint = options.endpoint.clone();
         let builder = AmazonS3Builder::new()
             .with_bucket_name(&options.bucket)
             .with_region(region)
@@ -129,6 +129,11 @@ impl Backend for S3 {
     async fn get(&self, key: &str) -> io::Result<Option<Bytes>> {
         match self.client.get(&self.path(key)).await {
             Err(error) if is_missing_key(&error) => Ok(None),
+            Err(error @ object_store::Error::PermissionDenied { .. }) => {
+                let hint = "reads need s3:GetObject, and on Ceph also s3:ListBucket without a prefix condition";
+                let error = failure(error);
+                Err(io::Error::new(error.kind(), format!("{error}; {hint}")))
+            }
             got => got.map_err(failure)?.bytes().await.map(Some).map_err(failure),
         }
     }
