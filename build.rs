@@ -31,6 +31,7 @@ const GRPC: [&str; 5] = [
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");
+    println!("cargo:rustc-check-cfg=cfg(fuzzing)");
     let out_dir = PathBuf::from(std::env::var("OUT_DIR")?);
     let descriptors = protox::compile(RIAK, ["proto"])?;
     std::fs::write(out_dir.join("schema.rs"), schema(&descriptors))?;

@@ -57,8 +57,8 @@ impl LiveCells {
 
     /// The last update of each actor to the data type content. The context is empty when there is no such content.
     pub fn data_type_clock(&self) -> CausalContext {
-        let root = CellKey { path: Path::root(), element: Element::Presence };
-        self.at(&root).iter().map(|cell| cell.dot).collect()
+        // The presence of the root is the smallest key.
+        self.0.iter().take_while(|cell| cell.key.is_root_presence()).map(|cell| cell.dot).collect()
     }
 }
 

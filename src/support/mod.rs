@@ -9,6 +9,7 @@ pub(crate) mod join;
 #[cfg(feature = "otlp")]
 pub mod otlp;
 pub mod receipt;
+pub(crate) mod slices;
 pub(crate) mod sorting;
 pub(crate) mod spill;
 pub mod telemetry;

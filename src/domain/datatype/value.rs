@@ -58,6 +58,15 @@ pub trait ValueSink {
     fn take_member(&mut self, member: &[u8]) -> Result<(), Full> {
         self.take(Part::Member(&Bytes::copy_from_slice(member)))
     }
+
+    /// The same for the [start of a field](Part::FieldStart).
+    ///
+    /// # Errors
+    /// When there is no room for it.
+    #[doc(hidden)]
+    fn take_field(&mut self, name: &[u8], kind: FieldKind) -> Result<(), Full> {
+        self.take(Part::FieldStart(&FieldName { name: Bytes::copy_from_slice(name), kind }))
+    }
 }
 
 /// The type of a value: that of an object, or that of a field of a map.
@@ -202,10 +211,38 @@ impl<'a, S: ValueSink + ?Sized> Folder<'a, S> {
             *is_empty = false;
             self.last_member.clear();
             self.last_member.extend_from_slice(member);
-            self.new_bytes += PART_BYTES + member.len();
-            self.sink.take_member(member)?;
+            self.show_member(member)?;
         }
         Ok(())
+    }
+
+    /// Adds a member to the innermost field. It must differ from the previous member.
+    #[inline(always)]
+    pub(crate) fn show_member(&mut self, member: &[u8]) -> Result<(), Full> {
+        let Shown::Set { .. } = self.shown else { return Ok(()) };
+        self.new_bytes += PART_BYTES + member.len();
+        self.sink.take_member(member)
+    }
+
+    /// Begins a field inside the innermost one, if it exists. A field exists exactly while it has a presence cell.
+    ///
+    /// A store that keeps cells as a tree calls this and [`end_field`](Self::end_field) instead of passing paths.
+    #[inline(always)]
+    pub(crate) fn begin_field(&mut self, name: &[u8], kind: FieldKind, has_presence: bool) -> Result<bool, Full> {
+        if has_presence {
+            self.new_bytes += 4 * PART_BYTES + name.len();
+            self.sink.take_field(name, kind)?;
+            self.shown = Shown::of_field(kind);
+        }
+        Ok(has_presence)
+    }
+
+    #[inline(always)]
+    pub(crate) fn end_field(&mut self) -> Result<(), Full> {
+        self.end()?;
+        // Only maps have fields inside.
+        self.shown = Shown::Map;
+        self.sink.take(Part::FieldEnd)
     }
 
     /// Takes the next cell, which is no member.
@@ -233,12 +270,9 @@ impl<'a, S: ValueSink + ?Sized> Folder<'a, S> {
         self.close_to(common)?;
         match &fields[common..] {
             [] => {}
-            // A field exists exactly while it has a presence cell, which is its first one.
-            [field] if is_presence => {
-                self.new_bytes += 4 * PART_BYTES + field.name.len();
-                self.sink.take(Part::FieldStart(field))?;
+            // The presence is the first cell of a field.
+            [field] if self.begin_field(&field.name, field.kind, is_presence)? => {
                 (self.open, self.open_count) = (path.clone(), fields.len());
-                self.shown = Shown::of_field(field.kind);
             }
             _ => {
                 self.absent = Some(fields[..=common].to_vec());
@@ -266,7 +300,8 @@ impl<'a, S: ValueSink + ?Sized> Folder<'a, S> {
         if self.has_overflowed { Err(UpdateError::CounterOverflow) } else { Ok(()) }
     }
 
-    fn show(&mut self, element: &Element, payload: &Payload) {
+    /// Adds a cell other than a member to the innermost field.
+    pub(crate) fn show(&mut self, element: &Element, payload: &Payload) {
         match (&mut self.shown, element, payload) {
             (Shown::Counter(sum), _, Payload::Counter(share)) => *sum = sum.and(*share),
             (Shown::Register(winner), _, Payload::Register(value))
@@ -285,11 +320,8 @@ impl<'a, S: ValueSink + ?Sized> Folder<'a, S> {
 
     fn close_to(&mut self, depth: usize) -> Result<(), Full> {
         while self.open_count > depth {
-            self.end()?;
-            self.sink.take(Part::FieldEnd)?;
+            self.end_field()?;
             self.open_count -= 1;
-            // Only maps have fields inside.
-            self.shown = Shown::Map;
         }
         Ok(())
     }

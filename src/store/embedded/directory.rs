@@ -15,9 +15,9 @@ use crate::store::LAST_BACKUP_FILE;
 use crate::support::receipt::StoreError;
 
 /// The format of this release. Formats of later releases are refused.
-const FORMAT: &str = "ombak 4\n";
-/// The format whose rows this release reads as they are, but whose programs could not read the rows of this one.
-const FORMAT_EXTENDED: &str = "ombak 3\n";
+const FORMAT: &str = "ombak 5\n";
+/// The formats whose rows this release reads as they are, but whose programs could not read the rows of this one.
+const FORMATS_EXTENDED: [&[u8]; 2] = [b"ombak 3\n", b"ombak 4\n"];
 
 /// Earlier formats, whose tables were written by the engine fjall. The first one had no commit log.
 const FORMATS_MIGRATED: [&str; 2] = ["ombak 1\n", "ombak 2\n"];
@@ -184,7 +184,7 @@ fn take_lock(
 /// When it is unknown, or cannot be read.
 pub(super) fn read_format(dir: &Path) -> Result<Format, OpenError> {
     Ok(match fs::read(dir.join("FORMAT")) {
-        Ok(found) if found == FORMAT.as_bytes() || found == FORMAT_EXTENDED.as_bytes() => Format::Current,
+        Ok(found) if found == FORMAT.as_bytes() || FORMATS_EXTENDED.contains(&&found[..]) => Format::Current,
         Ok(found) if FORMATS_MIGRATED.iter().any(|format| found == format.as_bytes()) => {
             Format::Earlier { has_log: found != FORMATS_MIGRATED[0].as_bytes() }
         }
@@ -257,14 +257,14 @@ pub(super) fn write_format(dir: &Path, disk: &dyn Disk) -> io::Result<()> {
     disk.sync_dir(dir)
 }
 
-/// Names the current format in a directory that has the one before. This must come before any row is written.
+/// Names the current format in a directory that has one which it extends. This must come before any row is written.
 ///
 /// # Errors
 /// When the system reports one.
 pub(super) fn extend_format(dir: &Path) -> io::Result<()> {
     // One byte changes in place, so this works on a full disk too, and a crash leaves either text.
     let file = dir.join("FORMAT");
-    if fs::read(&file)? == FORMAT_EXTENDED.as_bytes() {
+    if FORMATS_EXTENDED.contains(&&fs::read(&file)?[..]) {
         let file = File::options().write(true).open(file)?;
         file.write_all_at(FORMAT.as_bytes(), 0)?;
         file.sync_all()?;

@@ -6,8 +6,6 @@
 // Bytes from the disk are decoded here. They must not cause a panic.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 
-use std::ptr;
-
 use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::{decode_varint, encode_varint};
 
@@ -322,6 +320,15 @@ fn put_count(out: &mut Vec<u8>, count: usize) {
     }
 }
 
+#[inline(always)]
+fn put_counts(out: &mut Vec<u8>, counts @ [first, second]: [usize; 2]) {
+    if first | second < 0x80 {
+        out.extend_from_slice(&[first as u8, second as u8]);
+    } else {
+        counts.into_iter().for_each(|count| put_large_count(out, count));
+    }
+}
+
 #[inline(never)]
 fn put_large_count(out: &mut Vec<u8>, count: usize) {
     encode_varint(count as u64, out);
@@ -374,7 +381,7 @@ struct Before {
 /// The same while an entry is encoded.
 #[derive(Default)]
 struct Written<'a> {
-    path: &'a [FieldName],
+    path: Option<&'a Path>,
     context: CausalContext,
 }
 
@@ -422,18 +429,17 @@ fn take_floor(bytes: &mut Bytes, mut before: Option<&mut Before>) -> Option<Floo
 #[inline(always)]
 fn put_path<'a>(out: &mut Vec<u8>, path: &'a Path, before: &mut Written<'a>) {
     let fields = path.fields();
-    if ptr::eq(fields, before.path) {
-        put_count(out, fields.len());
-        return put_count(out, 0);
+    let last = before.path.replace(path);
+    if last.is_some_and(|last| last.is_clone_of(path)) {
+        return put_counts(out, [fields.len(), 0]);
     }
-    let shared = fields.iter().zip(before.path).take_while(|(a, b)| a.kind == b.kind && a.name == b.name).count();
-    put_count(out, shared);
-    put_count(out, fields.len() - shared);
-    for field in fields.iter().skip(shared) {
-        out.push(kind_byte(field.kind));
-        put_text(out, &field.name);
+    let last = last.map(Path::fields).unwrap_or_default();
+    let shared = fields.iter().zip(last).take_while(|(a, b)| a.kind == b.kind && a.name == b.name).count();
+    put_counts(out, [shared, fields.len() - shared]);
+    for field in fields.get(shared..).unwrap_or_default() {
+        put_counts(out, [kind_byte(field.kind).into(), field.name.len()]);
+        out.extend_from_slice(&field.name);
     }
-    before.path = fields;
 }
 
 fn take_path(bytes: &mut Bytes, before: Option<&mut Before>) -> Option<Path> {

@@ -58,6 +58,8 @@ mod unsecured;
 pub(crate) mod checkpoint;
 pub(crate) mod offline;
 
+#[cfg(fuzzing)]
+pub mod fuzzing;
 #[cfg(test)]
 mod tests;
 

@@ -35,7 +35,7 @@ use sha2::{Digest, Sha256};
 
 use crate::domain::atomix::{MapKey, MapName, Partition};
 use crate::domain::cell::{CellKey, Path};
-use crate::domain::dot::{ActorId, Dot};
+use crate::domain::dot::{ActorId, Dot, Time};
 use crate::domain::feed::BucketId;
 use crate::domain::idempotency::KeyId;
 use crate::domain::index::{Posting, Term, TermKind};
@@ -88,6 +88,11 @@ impl RowId {
     pub(super) fn with_suffix(mut self, suffix: u32) -> Self {
         self.0[12..].copy_from_slice(&suffix.to_be_bytes());
         self
+    }
+
+    pub(super) fn dot(self) -> Dot {
+        let both = u128::from_be_bytes(self.0);
+        Dot { actor: ActorId(both as u64), time: Time((both >> u64::BITS) as u64) }
     }
 
     pub(super) fn of(dot: Dot) -> Self {

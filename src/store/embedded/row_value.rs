@@ -8,13 +8,13 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes};
 
 use super::row_key;
-use super::row_key::RowKey;
+use super::row_key::{CellRow, RowKey};
 use super::tree::pieces;
 use super::tree::view::View;
 use crate::domain::cell::Cell;
-use crate::domain::dot::Time;
+use crate::domain::dot::{Dot, Time};
 use crate::domain::idempotency::UsedKey;
-use crate::store::encoding::payload::{encode_payload, payload_bytes};
+use crate::store::encoding::payload::{decode_payload, encode_payload, payload_bytes};
 use crate::support::receipt::StoreError;
 
 /// The value follows.
@@ -146,28 +146,17 @@ pub(super) fn time_at(view: &dyn View, key: &RowKey) -> Result<Option<Time>, Sto
 /// The value of a cell: its time, then its payload.
 pub(super) fn encode_cell(key: Option<&RowKey>, cell: &Cell) -> Bytes {
     let mut out = begin(key, 8 + payload_bytes(&cell.payload));
-    put_time_and_payload(&mut out, cell);
+    out.put_u64(cell.dot.time.0);
+    encode_payload(&cell.payload, &mut out);
     out.into()
 }
 
-/// The size of that value for a key that is not cut, in bytes.
-#[inline]
-pub(super) fn cell_bytes(cell: &Cell) -> usize {
-    1 + 8 + payload_bytes(&cell.payload)
-}
-
-/// Writes it into so many bytes.
-#[inline(always)]
-pub(super) fn write_cell(mut out: &mut [u8], cell: &Cell) {
-    out.put_u8(VERSION);
-    put_time_and_payload(&mut out, cell);
-    debug_assert!(out.is_empty());
-}
-
-#[inline]
-fn put_time_and_payload(out: &mut impl BufMut, cell: &Cell) {
-    out.put_u64(cell.dot.time.0);
-    encode_payload(&cell.payload, out);
+/// The cell in a row of a data type. `None` if the row is a floor.
+pub(super) fn decode_cell(row: &[u8], value: &Bytes) -> Result<Option<Cell>, StoreError> {
+    let (whole, content) = split(value)?;
+    let (time, payload) = split_time(content)?;
+    let CellRow::Cell(key, actor) = row_key::parse_cell(whole.unwrap_or(row))? else { return Ok(None) };
+    Ok(Some(Cell { payload: decode_payload(&key.element, value.slice_ref(payload))?, key, dot: Dot { actor, time } }))
 }
 
 /// The value of an index entry. It may have a time that is not after the last write of its object.

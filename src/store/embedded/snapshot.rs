@@ -45,10 +45,10 @@ impl EmbeddedSnapshot {
 
     async fn read_object(&mut self, memory: &mut Allowance) -> Result<Option<(ObjectName, OpenObject)>, StoreError> {
         let Some((row, value)) = self.names.next_uncounted()? else { return Ok(None) };
-        let (key, value) = row_value::open(&row, value)?;
-        let header = Header::decode(value)?;
+        let header = Header::of_row(&value)?;
+        let (key, _) = row_value::open(&row, value)?;
         memory.make_room(header.values_bytes()).await?;
-        let object = opened(&self.view, &header, Path::root(), None)?;
+        let object = opened(&self.view, header, Path::root(), None)?;
         memory.take(values_bytes(&object.values)).await?;
         Ok(Some((row_key::parse_name(&key)?, object)))
     }

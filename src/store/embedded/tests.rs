@@ -6,6 +6,7 @@ mod background;
 mod damage;
 mod deletes;
 mod history;
+mod layouts;
 mod model;
 mod quarantine;
 

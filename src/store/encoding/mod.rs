@@ -4,7 +4,9 @@
 // Bytes from the disk are decoded here. They must not cause a panic.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 
+pub(crate) mod cell_tree;
 pub(crate) mod content_record;
 pub(crate) mod parts;
 pub(crate) mod payload;
 pub(crate) mod place;
+pub(crate) mod varint;

@@ -69,7 +69,10 @@ impl DecodedRequest {
             Code::RpbGetServerInfoReq => Self::GetServerInfo,
             Code::RpbStartTls => Self::StartTls,
 
-            Code::DtFetchReq => Self::DtFetch(decode_required(code, payload)?),
+            Code::DtFetchReq => Self::DtFetch(match update::decode_fetch(&payload) {
+                Ok(request) if !payload.is_empty() => request,
+                _ => decode_required(code, payload)?,
+            }),
             Code::DtUpdateReq => Self::DtUpdate(match update::decode(&payload) {
                 Ok(request) if !payload.is_empty() => request,
                 // The generated decoder names the malformed field.

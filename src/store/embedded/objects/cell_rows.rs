@@ -4,8 +4,8 @@ use std::ops::{Bound, ControlFlow};
 
 use bytes::Bytes;
 
-use super::header::Header;
-use super::packed::PackedCells;
+use super::header::{Body, Header};
+use super::packed_v4::PackedRows;
 use crate::domain::cell::{CellKey, Path};
 use crate::store::embedded::row_key::{self, DAMAGED_CELL, KEY_BYTES_MAX, PREFIX_BYTES, RowId};
 use crate::store::embedded::row_value;
@@ -29,18 +29,18 @@ pub(super) struct CellRows {
 }
 
 enum Source {
-    /// The header of a packed object.
-    Packed(PackedCells),
+    /// The header of an object that an earlier format has packed.
+    Packed(PackedRows),
     /// The tree, for a spread object.
     Stored(RestingRows, RowId),
-    /// There are no rows, since the object has no data type.
+    /// There are no rows, since the object has no data type, or has its cells in a tree.
     None,
 }
 
 impl Source {
     fn visit(&mut self, gate: &mut Gate, mut visit: impl FnMut(Borrowed<'_>, Borrowed<'_>) -> Flow) -> Flow {
         match self {
-            Self::Packed(rows) => rows.visit(visit),
+            Self::Packed(rows) => rows.visit_cells(visit),
             Self::Stored(rows, _) => rows.visit(gate, |key, value| visit(suffix(key)?, value)),
             Self::None => Ok(ControlFlow::Continue(())),
         }
@@ -55,10 +55,10 @@ fn suffix(key: Borrowed<'_>) -> Result<Borrowed<'_>, StoreError> {
 impl CellRows {
     /// All rows at and under `path` from `from` on, and possibly others.
     pub(super) fn new(view: &TreeView, header: &Header, path: &Path, from: Option<&CellKey>) -> Self {
-        let source = match (header.data_type, &header.packed) {
-            (None, _) => Source::None,
-            (Some(_), Some(packed)) => Source::Packed(PackedCells::new(packed)),
-            (Some(data_type), None) => {
+        let source = match (header.data_type, &header.body) {
+            (None, _) | (_, Body::Packed(_)) => Source::None,
+            (Some(_), Body::PackedV4(rows)) => Source::Packed(rows.clone()),
+            (Some(data_type), Body::Spread) => {
                 let prefix = row_key::subtree(data_type, path);
                 let mut range = Range::prefix(row_key::scan_prefix(&prefix));
                 if let Some(from) = from {

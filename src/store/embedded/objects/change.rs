@@ -8,7 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::floors;
-use super::header::{Header, ObjectRows, SiblingEntry, Summary};
+use super::header::{Body, Header, SiblingEntry, Summary};
+use super::packed::Packed;
 use super::read::{self, StoredObject};
 use crate::domain::cell::{Cell, CellKey, Element, Path, Payload};
 use crate::domain::context::CausalContext;
@@ -18,11 +19,12 @@ use crate::domain::floor::{Floor, FloorTarget};
 use crate::domain::index::IndexEntry;
 use crate::domain::key::ObjectName;
 use crate::store::embedded::options::RowLimits;
-use crate::store::embedded::row_key::{self, CellKeys, RowId, RowKey};
+use crate::store::embedded::row_key::{self, RowId, RowKey};
 use crate::store::embedded::row_value;
 use crate::store::embedded::tree::batch::Batch;
 use crate::store::embedded::tree::changes::ROWS_ONE_BY_ONE_MAX;
 use crate::store::embedded::tree::view::{Range, View};
+use crate::store::encoding::cell_tree::{Actors, CellTree, Edit, EditedCells, TreeSize};
 use crate::support::receipt::StoreError;
 use crate::support::sorting::DynSort;
 
@@ -37,12 +39,18 @@ pub(crate) struct ObjectChange<'a> {
     header: Header,
     /// The header's row before the change.
     stored: Option<Bytes>,
+    /// Few objects have index entries, and even empty sets take time to drop.
+    indexed: Option<Box<IndexChanges>>,
+    /// The latest last-modified time of the values that are removed.
+    ended_modified: Option<Duration>,
+}
+
+#[derive(Default)]
+struct IndexChanges {
     /// Index entries of the values that are removed.
     ended: BTreeSet<IndexEntry>,
     /// Index entries of the values that are added.
     begun: BTreeSet<IndexEntry>,
-    /// The latest last-modified time of the values that are removed.
-    ended_modified: Option<Duration>,
 }
 
 /// Shortens the contexts in a delta. Only actors that have written the object stay in them. There is one writer, so the
@@ -71,9 +79,6 @@ pub(crate) fn cut_contexts(delta: &mut Delta, header: Option<&Header>) {
 
 /// If the names of fields in all rows together take more bytes than this, the rows are written in bulk.
 const NAMES_BYTES_MAX: usize = 64 * 1024;
-
-/// Inserting a packed row copies all the others, so an object that grows large must be spread before the delta ends.
-const CELLS_PER_SIZE_CHECK: usize = 16;
 
 /// Whether a delta has very many rows, or very long ones because of the fields around them.
 fn is_many(delta: &Delta) -> bool {
@@ -109,8 +114,7 @@ impl<'a> ObjectChange<'a> {
         };
         let StoredObject { name, row: stored, header } = *found;
         let header = header.unwrap_or_else(|| Header::new(RowId::of(dot)));
-        let (ended, begun) = (BTreeSet::new(), BTreeSet::new());
-        Ok(Self { batch, limits, object, dot, name, header, stored, ended, begun, ended_modified: None })
+        Ok(Self { batch, limits, object, dot, name, header, stored, indexed: None, ended_modified: None })
     }
 
     /// Adds the changed rows to the batch.
@@ -118,34 +122,36 @@ impl<'a> ObjectChange<'a> {
     /// # Errors
     /// When a necessary row cannot be read. The batch must not be used then.
     pub(crate) fn apply(mut self, delta: &Delta) -> Result<(), StoreError> {
-        // A packed object writes no rows of its own, so its delta is examined only if the object becomes spread.
-        let mut unexamined = Some(delta);
-        let mut prepare_batch = |change: &mut Self| {
-            if unexamined.take_if(|_| change.header.packed.is_none()).is_some_and(is_many) {
-                change.batch.expect_many();
-            }
-        };
-        prepare_batch(&mut self);
-        if self.header.packed.is_none() {
+        if let Body::PackedV4(_) = self.header.body {
+            self.upgrade()?;
+        }
+        if self.header.is_spread() {
             self.batch.view().attribute_waste_to(&self.name.row);
+            self.expect_rows_of(delta);
         }
         for floor in &delta.floors {
             self.raise(floor)?;
         }
         if self.header.is_empty() {
             // The object has no content left. So it is packed again.
-            self.header.packed.get_or_insert_default();
+            self.header.body = Body::Packed(Packed::default());
         }
-        let mut keys = CellKeys::default();
-        for cells in delta.puts.chunks(CELLS_PER_SIZE_CHECK) {
-            for cell in cells {
-                prepare_batch(&mut self);
-                self.put(cell, &mut keys)?;
+        let mut cells = EditedCells::new();
+        for cell in &delta.puts {
+            if let Element::Sibling(_) = cell.key.element {
+                self.put_sibling(cell);
+            } else if self.note_in_header(cell) {
+                cells.push(cell);
             }
-            self.spread_when_large()?;
+        }
+        if !self.try_put_packed(&mut cells)? {
+            if !self.header.is_spread() {
+                self.spread()?;
+                self.expect_rows_of(delta);
+            }
+            cells.iter().try_for_each(|cell| self.put_row(cell))?;
         }
         self.write_index()?;
-        self.spread_when_large()?;
         let header = (!self.header.is_empty()).then(|| self.header.encode(&self.name));
         if let (Some(before), Some(after)) = (&self.stored, &header) {
             self.batch.view().garbage().note_replaced(before.len(), after.len());
@@ -156,131 +162,102 @@ impl<'a> ObjectChange<'a> {
         Ok(())
     }
 
-    /// The view for reads of the object's own rows.
-    fn view(&self) -> ObjectRows<'_> {
-        self.header.rows(self.batch)
-    }
-
-    /// Puts a packed row, and returns the room for its value. `None` if the object is spread, as it is for a large value.
-    #[inline(always)]
-    fn put_packed(&mut self, key: &[u8], value_bytes: usize) -> Result<Option<&mut [u8]>, StoreError> {
-        if value_bytes > self.limits.packed_size_bytes_max {
+    #[cold]
+    fn upgrade(&mut self) -> Result<(), StoreError> {
+        let too_deep = self.header.upgrade()?;
+        if !too_deep.is_empty() {
             self.spread()?;
         }
-        let Some(packed) = &mut self.header.packed else { return Ok(None) };
-        packed.put(key, value_bytes).map(Some)
+        too_deep.iter().try_for_each(|cell| self.put_row(cell))
     }
 
-    fn delete_row(&mut self, key: &[u8]) -> Result<(), StoreError> {
-        match &mut self.header.packed {
-            Some(packed) => packed.delete(key)?,
-            None => self.batch.delete(Bytes::copy_from_slice(key)),
+    fn expect_rows_of(&mut self, delta: &Delta) {
+        if is_many(delta) {
+            self.batch.expect_many();
+        }
+    }
+
+    /// Lists the actor of a data type's cell. Returns false for the presence of the root, which only the header stores.
+    #[inline(always)]
+    fn note_in_header(&mut self, cell: &Cell) -> bool {
+        let (Dot { actor, time }, header) = (cell.dot, &mut self.header);
+        header.data_type.get_or_insert_with(|| RowId::of(self.dot));
+        let presence = cell.key.is_root_presence().then_some(time);
+        match header.actors.iter_mut().find(|(listed, _)| *listed == actor) {
+            Some((_, stored)) if presence.is_some() && (cell.dot == self.dot || *stored < presence) => {
+                *stored = presence
+            }
+            Some(_) => {}
+            None => header.actors.push((actor, presence)),
+        }
+        presence.is_none()
+    }
+
+    /// Returns false if the object is spread, or must become spread.
+    fn try_put_packed(&mut self, cells: &mut EditedCells<'_>) -> Result<bool, StoreError> {
+        let Body::Packed(packed) = &mut self.header.body else { return Ok(false) };
+        let size_max = TreeSize { cells: self.limits.packed_cells_max, bytes: self.limits.packed_size_bytes_max };
+        Ok(cells.len() <= size_max.cells
+            && packed.tree.edit(&self.header.actors, Edit::Put(self.dot), cells, size_max)?
+            && !packed.exceeds(self.limits))
+    }
+
+    /// Gives each packed sibling and cell a row in the store.
+    #[inline(never)]
+    fn spread(&mut self) -> Result<(), StoreError> {
+        let Body::Packed(packed) = mem::replace(&mut self.header.body, Body::Spread) else { return Ok(()) };
+        for (slot, value) in packed.siblings {
+            self.batch.put(Bytes::copy_from_slice(&row_key::sibling(self.header.id, slot)), value);
+        }
+        let (Some(data_type), mut cells) = (self.header.data_type, Vec::new()) else { return Ok(()) };
+        packed.tree.cells_within(&self.header.actors, &Path::root(), &mut cells)?;
+        for cell in cells {
+            let row = row_key::cell(data_type, &cell.key, cell.dot.actor);
+            let value = row_value::encode_cell(Some(&row), &cell);
+            self.batch.put(row.row, value);
         }
         Ok(())
     }
 
     /// Puts the row of a data type's cell. Nobody may read it before it is written.
-    #[inline]
-    fn put_cell<'c>(&mut self, data_type: RowId, cell: &'c Cell, keys: &mut CellKeys<'c>) -> Result<(), StoreError> {
-        // A row goes into the packed rows without memory of its own.
-        if self.header.packed.is_some()
-            && let key = keys.whole(data_type, &cell.key, cell.dot.actor)
-            && !row_key::is_cut(key)
-            && let Some(room) = self.put_packed(key, row_value::cell_bytes(cell))?
-        {
-            row_value::write_cell(room, cell);
-            return Ok(());
-        }
+    #[inline(never)]
+    fn put_row(&mut self, cell: &Cell) -> Result<(), StoreError> {
+        let Some(data_type) = self.header.data_type else { return Ok(()) };
         let row = row_key::cell(data_type, &cell.key, cell.dot.actor);
-        let value = row_value::encode_cell(Some(&row), cell);
-        match self.put_packed(&row.row, value.len())? {
-            Some(room) => room.copy_from_slice(&value),
-            None => self.batch.write_unread(row.row, Some(value))?,
-        }
-        Ok(())
-    }
-
-    /// Deletes the row of a cell. It may be deleted more than once.
-    fn delete_cell(&mut self, key: Bytes) -> Result<(), StoreError> {
-        match &mut self.header.packed {
-            Some(packed) => packed.delete(&key)?,
-            None => self.batch.write_unread(key, None)?,
-        }
-        Ok(())
-    }
-
-    /// Makes a packed object spread if it has become too large.
-    #[inline]
-    fn spread_when_large(&mut self) -> Result<(), StoreError> {
-        let Some(packed) = &self.header.packed else { return Ok(()) };
-        if packed.count()? > self.limits.packed_cells_max || packed.encoded().len() > self.limits.packed_size_bytes_max
-        {
-            self.spread()?;
-        }
-        Ok(())
-    }
-
-    /// Gives each packed row a row in the store.
-    fn spread(&mut self) -> Result<(), StoreError> {
-        let Some(packed) = self.header.packed.take() else { return Ok(()) };
-        packed.scan(&Range::all(), |table| self.header.id_in(table), &mut |key, value| {
-            self.batch.put(key, value);
-            Ok(ControlFlow::Continue(()))
-        })
-    }
-
-    fn put<'c>(&mut self, cell: &'c Cell, keys: &mut CellKeys<'c>) -> Result<(), StoreError> {
         // The cells of this request are later than all stored cells of its actor. But cells of other actors may arrive
         // late, or again.
-        if cell.dot != self.dot && self.is_overtaken(cell)? {
+        if cell.dot != self.dot && self.is_overtaken(data_type, &row, cell)? {
             return Ok(());
         }
-        if let Element::Sibling(_) = cell.key.element {
-            return self.put_sibling(cell);
-        }
-        let data_type = *self.header.data_type.get_or_insert(RowId::of(self.dot));
-        if cell.key.is_root_presence() {
-            self.header.see(cell.dot);
-            return Ok(());
-        }
-        if self.header.actors.iter().all(|(actor, _)| *actor != cell.dot.actor) {
-            self.header.actors.push((cell.dot.actor, None));
-        }
-        self.put_cell(data_type, cell, keys)
+        let value = row_value::encode_cell(Some(&row), cell);
+        self.batch.write_unread(row.row, Some(value))
     }
 
     /// Whether the object already has the cell or a later one of its actor, or has a floor that covers it.
-    #[inline(never)]
-    fn is_overtaken(&self, cell: &Cell) -> Result<bool, StoreError> {
-        let Cell { key, dot, .. } = cell;
-        if let Element::Sibling(_) = key.element {
-            return Ok(self.header.siblings.iter().any(|sibling| sibling.dot == *dot));
-        }
-        let Some(data_type) = self.header.data_type else { return Ok(false) };
-        if key.is_root_presence() {
-            return Ok(self.header.presence().any(|stored| stored.actor == dot.actor && stored.time >= dot.time));
-        }
-        let row = row_key::cell(data_type, key, dot.actor);
-        if row_value::time_at(&self.view(), &row)?.is_some_and(|stored| stored >= dot.time) {
+    fn is_overtaken(&self, data_type: RowId, row: &RowKey, Cell { key, dot, .. }: &Cell) -> Result<bool, StoreError> {
+        if row_value::time_at(self.batch, row)?.is_some_and(|stored| stored >= dot.time) {
             return Ok(true);
         }
-        let floors = floors::floors_above(&self.view(), &self.header, data_type, &key.path)?;
+        let floors = floors::floors_above(self.batch, &self.header, data_type, &key.path)?;
         Ok(floors.iter().any(|floor| floor.covers(key, *dot)))
     }
 
     #[inline(never)]
-    fn put_sibling(&mut self, cell: &Cell) -> Result<(), StoreError> {
+    fn put_sibling(&mut self, cell: &Cell) {
         let siblings = &mut self.header.siblings;
+        if cell.dot != self.dot && siblings.iter().any(|sibling| sibling.dot == cell.dot) {
+            return;
+        }
         siblings.retain(|sibling| sibling.dot != cell.dot);
         let mut taken: Vec<u32> = siblings.iter().map(|sibling| sibling.slot).collect();
         taken.dyn_sort();
         // The slot is the first free number.
         let slot = (0..).zip(&taken).take_while(|(slot, taken)| slot == *taken).count() as u32;
-        let Payload::Content(content) = &cell.payload else { return Ok(()) };
+        let Payload::Content(content) = &cell.payload else { return };
         let mut indexed = false;
         for entry in content.index_entries() {
             indexed = true;
-            self.begun.insert(entry);
+            self.indexed.get_or_insert_default().begun.insert(entry);
         }
         siblings.push(SiblingEntry {
             dot: cell.dot,
@@ -289,12 +266,19 @@ impl<'a> ObjectChange<'a> {
             indexed,
             summary: Summary::of(content),
         });
-        let key = row_key::sibling(self.header.id, slot);
-        match self.put_packed(&key, row_value::cell_bytes(cell))? {
-            Some(room) => row_value::write_cell(room, cell),
-            None => self.batch.put(Bytes::copy_from_slice(&key), row_value::encode_cell(None, cell)),
+        self.write_sibling(slot, Some(row_value::encode_cell(None, cell)));
+    }
+
+    fn write_sibling(&mut self, slot: u32, value: Option<Bytes>) {
+        if let Body::Packed(packed) = &mut self.header.body {
+            packed.siblings.retain(|(taken, _)| *taken != slot);
+            return value.into_iter().for_each(|value| packed.siblings.push((slot, value)));
         }
-        Ok(())
+        let key = Bytes::copy_from_slice(&row_key::sibling(self.header.id, slot));
+        match value {
+            Some(value) => self.batch.put(key, value),
+            None => self.batch.delete(key),
+        }
     }
 
     /// Removes the cells that a floor covers.
@@ -316,10 +300,10 @@ impl<'a> ObjectChange<'a> {
         self.ended_modified = self.ended_modified.max(latest_modified(&gone));
         for sibling in gone {
             if sibling.indexed {
-                let content = read::plain_value(&self.view(), self.header.id, &sibling)?;
-                self.ended.extend(content.index_entries());
+                let content = read::plain_value(self.batch, &self.header, &sibling)?;
+                self.indexed.get_or_insert_default().ended.extend(content.index_entries());
             }
-            self.delete_row(&row_key::sibling(self.header.id, sibling.slot))?;
+            self.write_sibling(sibling.slot, None);
         }
         Ok(())
     }
@@ -333,17 +317,15 @@ impl<'a> ObjectChange<'a> {
         let goes_back = modified < self.ended_modified;
         if goes_back {
             for sibling in self.header.siblings.iter().filter(|sibling| sibling.indexed) {
-                let content = read::plain_value(&self.view(), self.header.id, sibling)?;
-                self.begun.extend(content.index_entries());
+                let content = read::plain_value(self.batch, &self.header, sibling)?;
+                self.indexed.get_or_insert_default().begun.extend(content.index_entries());
             }
         }
-        if self.begun.is_empty() && self.ended.is_empty() {
+        let Some(IndexChanges { mut ended, begun }) = self.indexed.take().map(|changes| *changes) else {
             return Ok(());
-        }
+        };
         let minute = |time: Option<Duration>| time.map(|time| time.as_secs() / 60);
         let is_outdated = goes_back || minute(modified) != minute(self.ended_modified);
-        let begun = mem::take(&mut self.begun);
-        let mut ended = mem::take(&mut self.ended);
         for entry in begun.iter().filter(|entry| is_outdated || !ended.contains(entry)) {
             let row = row_key::posting(self.object, &entry.index, &entry.term);
             let value = row_value::encode_posting(&row, modified);
@@ -354,7 +336,7 @@ impl<'a> ObjectChange<'a> {
             return Ok(());
         }
         for sibling in self.header.siblings.iter().filter(|sibling| sibling.indexed) {
-            let content = read::plain_value(&self.view(), self.header.id, sibling)?;
+            let content = read::plain_value(self.batch, &self.header, sibling)?;
             content.index_entries().for_each(|entry| {
                 ended.remove(&entry);
             });
@@ -368,14 +350,18 @@ impl<'a> ObjectChange<'a> {
     /// Removes the cells of an element that the context covers.
     fn end_element(&mut self, key: &CellKey, context: &CausalContext) -> Result<(), StoreError> {
         let Some(data_type) = self.header.data_type else { return Ok(()) };
-        for at in 0..self.header.actors.len() {
-            let (actor, _) = self.header.actors[at];
+        if let Body::Packed(Packed { tree, .. }) = &mut self.header.body {
+            let mut cells = Vec::new();
+            tree.cells_at(&self.header.actors, key, &mut cells)?;
+            return delete_covered(tree, &self.header.actors, &cells, context);
+        }
+        for &(actor, _) in &self.header.actors {
             if context.time_of(actor).is_none() {
                 continue;
             }
             let row = row_key::cell(data_type, key, actor);
-            if row_value::time_at(&self.view(), &row)?.is_some_and(|time| context.covers(Dot { actor, time })) {
-                self.delete_cell(row.row)?;
+            if row_value::time_at(self.batch, &row)?.is_some_and(|time| context.covers(Dot { actor, time })) {
+                self.batch.write_unread(row.row, None)?;
             }
         }
         Ok(())
@@ -393,14 +379,18 @@ impl<'a> ObjectChange<'a> {
             }
         }
         let ends_all = is_root && self.header.presence().next().is_none();
-        match self.rows_ended(data_type, path, (!ends_all).then_some(context))? {
-            Some(rows) => rows.into_iter().try_for_each(|row| self.delete_cell(row))?,
-            None => {
-                let raised = ends_all || self.put_floors(data_type, path, context)?;
-                if raised {
-                    self.queue_sweep(data_type, path);
-                }
+        match &mut self.header.body {
+            Body::Packed(Packed { tree, .. }) if ends_all => *tree = CellTree::default(),
+            Body::Packed(Packed { tree, .. }) => {
+                let mut cells = Vec::new();
+                tree.cells_within(&self.header.actors, path, &mut cells)?;
+                delete_covered(tree, &self.header.actors, &cells, context)?;
             }
+            _ => match self.rows_ended(data_type, path, (!ends_all).then_some(context))? {
+                Some(rows) => rows.into_iter().try_for_each(|row| self.batch.write_unread(row, None))?,
+                None if ends_all || self.put_floors(data_type, path, context)? => self.queue_sweep(data_type, path),
+                None => {}
+            },
         }
         if ends_all {
             self.header.data_type = None;
@@ -418,12 +408,11 @@ impl<'a> ObjectChange<'a> {
         path: &Path,
         context: Option<&CausalContext>,
     ) -> Result<Option<Vec<Bytes>>, StoreError> {
-        // The rows of a packed object are in memory.
-        let rows_max = if self.header.packed.is_some() { usize::MAX } else { self.limits.rows_ended_at_once_max };
+        let rows_max = self.limits.rows_ended_at_once_max;
         let mut seen = 0;
         let mut ended = Vec::new();
         let prefix = row_key::subtree(data_type, path);
-        self.view().scan(Range::prefix(row_key::scan_prefix(&prefix)), &mut |row, value| {
+        self.batch.scan(Range::prefix(row_key::scan_prefix(&prefix)), &mut |row, value| {
             seen += 1;
             if seen > rows_max {
                 return Ok(ControlFlow::Break(()));
@@ -466,6 +455,16 @@ impl<'a> ObjectChange<'a> {
         let value = row_value::encode_queue(&row, &self.name);
         self.batch.queue(row.row, value);
     }
+}
+
+fn delete_covered(
+    tree: &mut CellTree,
+    actors: &Actors,
+    cells: &[Cell],
+    context: &CausalContext,
+) -> Result<(), StoreError> {
+    let mut covered = cells.iter().filter(|cell| context.covers(cell.dot)).collect();
+    tree.edit(actors, Edit::Delete, &mut covered, TreeSize::MAX).map(drop)
 }
 
 /// The latest last-modified time that a header tells of these values.

@@ -7,20 +7,26 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
+use smallvec::SmallVec;
 
-use super::packed::PackedRows;
+use super::packed::{ActorList, Packed};
+use super::packed_v4::PackedRows;
+use crate::domain::cell::Cell;
 use crate::domain::content::Content;
 use crate::domain::dot::{ActorId, Dot, Time};
 use crate::store::embedded::options::RowLimits;
 use crate::store::embedded::row_key::{self, RowId, RowKey};
 use crate::store::embedded::row_value;
-use crate::store::embedded::tree::view::{Borrowed, Range, View, Visitor};
+use crate::store::embedded::tree::view::View;
+use crate::store::encoding::cell_tree::{CellTree, Edit, TreeSize};
 use crate::store::encoding::payload::take_bool;
+use crate::store::encoding::varint::{put_string, put_varint, take_string, take_varint};
 use crate::support::receipt::StoreError;
+use crate::support::slices::share;
 use crate::support::sorting::CollectTree;
 
 /// The description of an object.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Header {
     /// The id in the keys of its siblings.
     pub(crate) id: RowId,
@@ -32,11 +38,20 @@ pub(crate) struct Header {
     /// All actors that have ever written the data type. With them, a cell can be looked up by its key, without a scan.
     /// Each actor has the time of its presence cell at the root, as long as this cell is live. Every update writes this
     /// cell. In the header, it needs no row of its own.
-    pub(crate) actors: Vec<(ActorId, Option<Time>)>,
+    pub(crate) actors: ActorList,
     /// The plain values. With this list they can be looked up. A scan would have to step over all their older versions.
     pub(crate) siblings: Vec<SiblingEntry>,
-    /// The rows of the object, while it is small.
-    pub(crate) packed: Option<PackedRows>,
+    pub(crate) body: Body,
+}
+
+/// Where the siblings and cells of an object are.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Body {
+    /// Each has a row of its own.
+    Spread,
+    Packed(Packed),
+    /// A header must be [upgraded](Header::upgrade) from this before it is changed.
+    PackedV4(PackedRows),
 }
 
 /// One plain value in the list.
@@ -78,8 +93,8 @@ impl Summary {
 impl Header {
     /// The header of a new object.
     pub(crate) fn new(id: RowId) -> Self {
-        let packed = Some(PackedRows::default());
-        Self { id, data_type: None, floors: 0, actors: Vec::new(), siblings: Vec::new(), packed }
+        let body = Body::Packed(Packed::default());
+        Self { id, data_type: None, floors: 0, actors: ActorList::new(), siblings: Vec::new(), body }
     }
 
     /// The header of an object, if the object exists.
@@ -90,47 +105,58 @@ impl Header {
         view.get(&name.row)?.as_ref().map(Self::of_row).transpose()
     }
 
-    /// The view for reads of the object's rows: the header if it is packed, or else the store.
-    pub(crate) fn rows<'a>(&'a self, store: &'a dyn View) -> ObjectRows<'a> {
-        ObjectRows { header: self, store }
+    pub(crate) fn is_spread(&self) -> bool {
+        matches!(self.body, Body::Spread)
     }
 
-    /// The id in the keys of its rows in a table.
-    pub(crate) fn id_in(&self, table: u8) -> Option<RowId> {
-        if table == row_key::SIBLINGS { Some(self.id) } else { self.data_type }
+    /// The value of a sibling's row, from the header or from the store.
+    pub(crate) fn sibling_row(&self, store: &dyn View, slot: u32) -> Result<Option<Bytes>, StoreError> {
+        match &self.body {
+            Body::Spread => store.get(&row_key::sibling(self.id, slot)),
+            Body::Packed(packed) => Ok(packed.sibling(slot).cloned()),
+            Body::PackedV4(rows) => rows.get(&row_key::sibling(self.id, slot)),
+        }
+    }
+
+    /// Converts the packed rows of an earlier format. Returns their cells if they are nested too deeply for a tree.
+    pub(crate) fn upgrade(&mut self) -> Result<Vec<Cell>, StoreError> {
+        let Body::PackedV4(rows) = &self.body else { return Ok(Vec::new()) };
+        let (cells, mut packed) = (rows.cells()?, Packed::default());
+        for &SiblingEntry { slot, .. } in &self.siblings {
+            packed.siblings.extend(rows.get(&row_key::sibling(self.id, slot))?.map(|value| (slot, value)));
+        }
+        let fits =
+            packed.tree.edit(&self.actors, Edit::Put(self.id.dot()), &mut cells.iter().collect(), TreeSize::MAX)?;
+        self.body = Body::Packed(packed);
+        Ok(if fits { Vec::new() } else { cells })
     }
 
     /// The id of the data type, if its cells have rows of their own.
     pub(crate) fn spread_data_type(&self) -> Option<RowId> {
-        self.data_type.filter(|_| self.packed.is_none())
+        self.data_type.filter(|_| self.is_spread())
     }
 
-    /// Packs a spread object that consists of `cells`, if they take at most half of the limits. The margin keeps the
+    /// Packs a spread object that consists of `rows`, if they take at most half of the limits. The margin keeps the
     /// next write from spreading the object again.
-    pub(crate) fn try_pack(&mut self, cells: &[(Bytes, Bytes)], limits: RowLimits) -> Result<bool, StoreError> {
-        let size_bytes: usize = cells.iter().map(|(key, value)| key.len() - row_key::PREFIX_BYTES + value.len()).sum();
-        let is_small = cells.len() <= limits.packed_cells_max / 2 && size_bytes <= limits.packed_size_bytes_max / 2;
-        if !is_small || self.floors > 0 || !self.siblings.is_empty() {
+    pub(crate) fn try_pack(&mut self, rows: &[(Bytes, Bytes)], limits: RowLimits) -> Result<bool, StoreError> {
+        let half = TreeSize { cells: limits.packed_cells_max / 2, bytes: limits.packed_size_bytes_max / 2 };
+        if rows.len() > half.cells || self.floors > 0 || !self.siblings.is_empty() {
             return Ok(false);
         }
-        let packed = self.packed.insert(PackedRows::default());
-        for (key, value) in cells {
-            packed.put(key, value.len())?.copy_from_slice(value);
+        let (mut cells, mut packed) = (Vec::new(), Packed::default());
+        for (key, value) in rows {
+            cells.extend(row_value::decode_cell(key, value)?);
         }
-        Ok(true)
+        let fits = packed.tree.edit(&self.actors, Edit::Put(self.id.dot()), &mut cells.iter().collect(), half)?;
+        if fits {
+            self.body = Body::Packed(packed);
+        }
+        Ok(fits)
     }
 
     /// Whether the object has no content left.
     pub(crate) fn is_empty(&self) -> bool {
         self.data_type.is_none() && self.siblings.is_empty()
-    }
-
-    /// Adds a presence cell of the root.
-    pub(crate) fn see(&mut self, dot: Dot) {
-        match self.actors.iter_mut().find(|(actor, _)| *actor == dot.actor) {
-            Some((_, presence)) => *presence = Some(dot.time),
-            None => self.actors.push((dot.actor, Some(dot.time))),
-        }
     }
 
     /// All actors that may have cells in the object.
@@ -146,27 +172,40 @@ impl Header {
 
     /// The value of the header's row.
     pub(crate) fn encode(&self, key: &RowKey) -> Bytes {
-        #[expect(clippy::expect_used, reason = "a request has fewer bytes than that")]
-        let count = |items: usize| u32::try_from(items).expect("a header has counts of four bytes");
-        let listed_bytes = self.actors.len() * ACTOR_BYTES + self.siblings.len() * (SIBLING_BYTES + SUMMARY_BYTES);
-        let packed_bytes = self.packed.as_ref().map_or(0, |packed| packed.encoded().len());
-        let mut out = row_value::begin(Some(key), FIXED_BYTES + listed_bytes + packed_bytes);
+        let packed = match &self.body {
+            Body::Spread => None,
+            Body::Packed(packed) => Some(packed),
+            Body::PackedV4(_) => unreachable!("a header is upgraded before it is changed"),
+        };
+        let own_id = self.data_type.filter(|id| *id != self.id);
+        let creator_time = match self.actors[..] {
+            [(actor, time)] if actor == self.id.dot().actor => time,
+            _ => None,
+        };
+        let listed_bytes = self.actors.len() * ACTOR_BYTES + self.siblings.len() * (SIBLING_BYTES + SUMMARY_BYTES + 2);
+        let other_bytes = own_id.map_or(0, |id| id.0.len()) + packed.map_or(0, Packed::size_bytes);
+        let mut out = row_value::begin(Some(key), FIXED_BYTES + listed_bytes + other_bytes);
         out.put_slice(&self.id.0);
-        match self.data_type {
-            None => out.put_u8(0),
-            Some(data_type) => {
-                out.put_u8(1);
-                out.put_slice(&data_type.0);
+        let flags = [
+            (self.data_type.is_some(), HAS_DATA_TYPE),
+            (own_id.is_some(), HAS_OWN_ID),
+            (creator_time.is_some(), ONLY_CREATOR),
+            (packed.is_some(), IS_PACKED),
+        ];
+        out.put_u8(flags.iter().fold(COMPACT, |flags, &(is_set, flag)| if is_set { flags | flag } else { flags }));
+        own_id.iter().for_each(|id| out.put_slice(&id.0));
+        put_varint(&mut out, self.floors.into());
+        if let Some(time) = creator_time {
+            out.put_u64(time.0);
+        } else {
+            put_varint(&mut out, self.actors.len() as u128);
+            for (actor, presence) in &self.actors {
+                out.put_u64(actor.0);
+                out.put_u8(u8::from(presence.is_some()));
+                out.put_u64(presence.unwrap_or_default().0);
             }
         }
-        out.put_u32(self.floors);
-        out.put_u32(count(self.actors.len()));
-        for (actor, presence) in &self.actors {
-            out.put_u64(actor.0);
-            out.put_u8(u8::from(presence.is_some()));
-            out.put_u64(presence.unwrap_or_default().0);
-        }
-        out.put_u32(count(self.siblings.len()));
+        put_varint(&mut out, self.siblings.len() as u128);
         for sibling in &self.siblings {
             out.put_u64(sibling.dot.time.0);
             out.put_u64(sibling.dot.actor.0);
@@ -178,16 +217,18 @@ impl Header {
                 out.put_u32(value_bytes);
             }
         }
-        out.put_u8(u8::from(self.packed.is_some()));
-        if let Some(packed) = &self.packed {
-            out.put_u32(count(packed_bytes));
-            debug_assert_eq!(packed.check(|table| self.id_in(table)), Ok(()));
-            out.put_slice(&packed.encoded());
+        if let Some(packed) = packed {
+            for sibling in &self.siblings {
+                put_string(&mut out, packed.sibling(sibling.slot).map_or(&[], |value| value));
+            }
+            if self.data_type.is_some() {
+                packed.tree.put(&mut out, self.id.dot().time);
+            }
         }
         out.into()
     }
 
-    /// Decodes the value of a row for a request. Packed rows are not looked at before they are used.
+    /// Decodes the value of a row for a request. Packed cells are not looked at before they are used.
     ///
     /// # Errors
     /// When the value is damaged.
@@ -202,19 +243,17 @@ impl Header {
     /// When the value is damaged.
     pub(crate) fn decode(value: Bytes) -> Result<Self, StoreError> {
         let header = Self::decode_part(&value, &value)?;
-        header.packed.iter().try_for_each(|packed| packed.check(|table| header.id_in(table)))?;
+        match &header.body {
+            Body::Spread => {}
+            Body::Packed(packed) => packed.tree.check(&header.actors)?,
+            Body::PackedV4(_) => drop(header.clone().upgrade()?),
+        }
         Ok(header)
     }
 
     #[inline(always)]
     fn decode_part(whole: &Bytes, part: &[u8]) -> Result<Self, StoreError> {
-        let Some((mut header, packed)) = Self::try_decode(part) else {
-            return Err(StoreError::Damaged { what: "object header" });
-        };
-        if let Some(packed) = packed {
-            header.packed = Some(PackedRows::new(whole.slice_ref(packed)));
-        }
-        Ok(header)
+        Self::try_decode(whole, part).ok_or(StoreError::Damaged { what: "object header" })
     }
 
     /// Whether an object is listed: whether it has a data type, or a value that is not a tombstone. `value` is that of
@@ -227,15 +266,10 @@ impl Header {
     }
 
     fn try_is_listed(mut value: &[u8]) -> Option<bool> {
-        take_id(&mut value)?;
-        if take_bool(&mut value)? {
+        if value.get(size_of::<RowId>())? & HAS_DATA_TYPE != 0 {
             return Some(true);
         }
-        value.try_get_u32().ok()?;
-        let actors = value.try_get_u32().ok()? as usize;
-        value = value.get(actors.checked_mul(ACTOR_BYTES)?..)?;
-        let siblings = value.try_get_u32().ok()?;
-        for _ in 0..siblings {
+        for _ in 0..Beginning::take(&mut value, |_| {})?.sibling_count {
             if !take_sibling(&mut value)?.deleted {
                 return Some(true);
             }
@@ -246,16 +280,10 @@ impl Header {
     /// The time of the [last write](crate::domain::expiry::last_write), by the value of the header's row without its
     /// version. `None` if the header alone does not tell it.
     pub(crate) fn last_write_in(mut value: &[u8]) -> Option<Duration> {
-        take_id(&mut value)?;
-        if take_bool(&mut value)? {
-            take_id(&mut value)?;
-        }
-        value.try_get_u32().ok()?;
-        let mut last = None;
-        for _ in 0..value.try_get_u32().ok()? {
-            last = last.max(take_actor(&mut value)?.1.map(|time| Duration::from_micros(time.0)));
-        }
-        for _ in 0..value.try_get_u32().ok()? {
+        let mut updated = None;
+        let beginning = Beginning::take(&mut value, |(_, time)| updated = updated.max(time))?;
+        let mut last = updated.map(|time| Duration::from_micros(time.0));
+        for _ in 0..beginning.sibling_count {
             last = last.max(Some(take_sibling(&mut value)?.summary?.modified()));
         }
         last
@@ -266,64 +294,82 @@ impl Header {
         self.siblings.iter().filter_map(|sibling| sibling.summary).map(Summary::value_bytes).sum()
     }
 
-    /// The header without its packed rows, and their bytes.
     #[inline(always)]
-    fn try_decode(mut value: &[u8]) -> Option<(Self, Option<&[u8]>)> {
-        let id = take_id(&mut value)?;
-        let data_type = if take_bool(&mut value)? { Some(take_id(&mut value)?) } else { None };
-        let floors = value.try_get_u32().ok()?;
-        let count = value.try_get_u32().ok()? as usize;
-        // This check keeps a damaged count from using much memory.
-        if value.len() / ACTOR_BYTES < count {
-            return None;
-        }
-        let mut actors = Vec::with_capacity(count);
-        for _ in 0..count {
-            actors.push(take_actor(&mut value)?);
-        }
-        let count = value.try_get_u32().ok()? as usize;
-        if value.len() / SIBLING_BYTES < count {
-            return None;
-        }
-        let mut siblings = Vec::with_capacity(count);
-        for _ in 0..count {
+    fn try_decode(whole: &Bytes, mut value: &[u8]) -> Option<Self> {
+        let mut actors = ActorList::new();
+        let Beginning { id, flags, data_type, floors, sibling_count } =
+            Beginning::take(&mut value, |actor| actors.push(actor))?;
+        // A damaged count must not use much memory.
+        let mut siblings = Vec::with_capacity((sibling_count as usize).min(value.len() / SIBLING_BYTES));
+        for _ in 0..sibling_count {
             siblings.push(take_sibling(&mut value)?);
         }
-        let is_packed = take_bool(&mut value)?;
-        let packed_bytes = if is_packed { value.try_get_u32().ok()? as usize } else { 0 };
-        if value.len() != packed_bytes {
-            return None;
-        }
-        let packed = is_packed.then_some(value);
-        Some((Self { id, data_type, floors, actors, siblings, packed: None }, packed))
+        let body = if flags & IS_PACKED != 0 {
+            let mut values = SmallVec::new();
+            for sibling in &siblings {
+                values.push((sibling.slot, share(whole, take_string(&mut value)?)));
+            }
+            let tree = if data_type.is_some() {
+                CellTree::take(whole, &mut value, id.dot().time)?
+            } else {
+                CellTree::default()
+            };
+            Body::Packed(Packed { siblings: values, tree })
+        } else if flags & COMPACT == 0 && take_bool(&mut value)? {
+            let size_bytes = value.try_get_u32().ok()? as usize;
+            Body::PackedV4(PackedRows::new(share(whole, value.split_off(..size_bytes)?)))
+        } else {
+            Body::Spread
+        };
+        value.is_empty().then_some(Self { id, data_type, floors, actors, siblings, body })
     }
 }
 
-/// The rows of one object.
-pub(crate) struct ObjectRows<'a> {
-    header: &'a Header,
-    store: &'a dyn View,
+/// The part of an encoded header before its siblings.
+struct Beginning {
+    id: RowId,
+    flags: u8,
+    data_type: Option<RowId>,
+    floors: u32,
+    sibling_count: u32,
 }
 
-impl View for ObjectRows<'_> {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        match &self.header.packed {
-            Some(packed) => Ok(packed.get(key)?.map(Borrowed::to_bytes)),
-            None => self.store.get(key),
+impl Beginning {
+    #[inline(always)]
+    fn take(value: &mut &[u8], mut add_actor: impl FnMut((ActorId, Option<Time>))) -> Option<Self> {
+        let id = take_id(value)?;
+        let flags = value.try_get_u8().ok().filter(|flags| *flags <= HAS_DATA_TYPE || flags & 0xf0 == COMPACT)?;
+        let take_count =
+            |value: &mut &[u8]| if flags & COMPACT == 0 { value.try_get_u32().ok() } else { take_varint(value) };
+        let data_type = match flags & HAS_DATA_TYPE {
+            0 => None,
+            _ if flags & (COMPACT | HAS_OWN_ID) == COMPACT => Some(id),
+            _ => Some(take_id(value)?),
+        };
+        let floors = take_count(value)?;
+        if flags & ONLY_CREATOR != 0 {
+            add_actor((id.dot().actor, Some(Time(value.try_get_u64().ok()?))));
+        } else {
+            for _ in 0..take_count(value)? {
+                add_actor(take_actor(value)?);
+            }
         }
-    }
-
-    fn scan(&self, range: Range, visit: &mut Visitor<'_>) -> Result<(), StoreError> {
-        match &self.header.packed {
-            Some(packed) => packed.scan(&range, |table| self.header.id_in(table), visit),
-            None => self.store.scan(range, visit),
-        }
+        Some(Self { id, flags, data_type, floors, sibling_count: take_count(value)? })
     }
 }
 
-/// The size of the id, the mark and the id of the data type, the number of floors, the number of actors, the number of
-/// siblings, and the mark and the size of the packed rows.
-const FIXED_BYTES: usize = 16 + 17 + 4 + 4 + 4 + 5;
+// The flags that follow the id. Formats 3 and 4 have only the first.
+const HAS_DATA_TYPE: u8 = 1;
+/// The id of the data type differs from that of the object.
+const HAS_OWN_ID: u8 = 2;
+/// The only actor is the one in the object's id, and its presence is live.
+const ONLY_CREATOR: u8 = 4;
+const IS_PACKED: u8 = 8;
+/// The header has format 5.
+const COMPACT: u8 = 0x80;
+
+/// The usual size of the id, the flags, three counts and the beginning of a tree.
+const FIXED_BYTES: usize = 16 + 1 + 3 + 12;
 /// The size of an actor, a mark and a time.
 const ACTOR_BYTES: usize = 8 + 1 + 8;
 /// The size of a dot, a slot and the marks.
@@ -382,24 +428,13 @@ mod tests {
             summary,
         });
         let actors = vec((any::<u64>().prop_map(ActorId), option::of(any::<u64>().prop_map(Time))), 0..4);
-        let parts = (
-            id(),
-            option::of(id()),
-            any::<u32>(),
-            actors,
-            vec(sibling, 0..4),
-            option::of(vec((bytes(), bytes()), 0..4)),
-        );
-        parts.prop_map(|(id, data_type, floors, actors, siblings, rows)| {
-            let mut header = Header { id, data_type, floors, actors, siblings, packed: None };
-            if let Some(rows) = rows {
-                let packed = header.packed.insert(PackedRows::default());
-                for (suffix, value) in rows {
-                    let key = [&[row_key::SIBLINGS], &id.0[..], &suffix].concat();
-                    packed.put(&key, value.len()).unwrap().copy_from_slice(&value);
-                }
-            }
-            header
+        let parts = (id(), option::of(id()), any::<u32>(), actors, vec(sibling, 0..4), option::of(bytes()));
+        parts.prop_map(|(id, data_type, floors, actors, siblings, value)| {
+            let body = value.map_or(Body::Spread, |value| {
+                let siblings = siblings.iter().map(|sibling| (sibling.slot, value.clone())).collect();
+                Body::Packed(Packed { siblings, ..Packed::default() })
+            });
+            Header { id, data_type, floors, actors: actors.into(), siblings, body }
         })
     }
 
@@ -431,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_byte_is_zero_or_one() {
+    fn unknown_flags_are_damage() {
         let mut value = Header::new(RowId([0; 16])).encode(&row_key::record(b"k")).to_vec();
         value[17] = 2;
         assert!(Header::decode(Bytes::from(value).slice(1..)).is_err());

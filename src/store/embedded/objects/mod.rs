@@ -9,6 +9,7 @@ pub(crate) mod header;
 pub(crate) mod index;
 pub(crate) mod listing;
 mod packed;
+mod packed_v4;
 pub(crate) mod read;
 mod scan;
 pub(crate) mod sweep;

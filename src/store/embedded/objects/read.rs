@@ -5,7 +5,8 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use super::floors::floors_above;
-use super::header::{Header, SiblingEntry};
+use super::header::{Body, Header, SiblingEntry};
+use super::packed::PackedPage;
 use super::scan::{LivePages, LiveScan};
 use crate::domain::cell::{Cell, CellKey, Element, Path, Payload};
 use crate::domain::dot::Dot;
@@ -17,7 +18,7 @@ use crate::store::embedded::row_value;
 use crate::store::embedded::tree::layers::TreeView;
 use crate::store::embedded::tree::view::View;
 use crate::store::encoding::payload::decode_payload;
-use crate::store::{Layout, ObjectState, OpenObject, Seen};
+use crate::store::{CellPages, Layout, ObjectState, OpenObject, Seen};
 use crate::support::budget::SMALL_BYTES_MAX;
 use crate::support::receipt::StoreError;
 
@@ -40,15 +41,9 @@ impl StoredObject {
     pub(crate) fn find(view: &dyn View, name: &ObjectName) -> Result<Box<Self>, StoreError> {
         let name = row_key::name(name);
         let row = view.get(&name.row)?;
-        let header = row.as_ref().inspect(|row| prefetch(row)).map(Header::of_row).transpose()?;
+        let header = row.as_ref().map(Header::of_row).transpose()?;
         Ok(Box::new(Self { name, row, header }))
     }
-}
-
-/// Loads all cache lines of a row in parallel. Decoding would wait for them one at a time, because each length gives the
-/// position of the next.
-fn prefetch(row: &[u8]) {
-    std::hint::black_box(row.as_chunks::<64>().0.iter().fold(0, |sum, line| sum ^ line[63]));
 }
 
 /// An object and the view from which it was read.
@@ -70,7 +65,8 @@ pub(crate) fn read(
     selections: &[Selection],
     room: usize,
 ) -> Result<(Box<StoredObject>, Fitting<LiveCells>), StoreError> {
-    let object = find_for_scan(view, name)?;
+    let object = StoredObject::find(view, name)?;
+    object.header.iter().for_each(|header| attribute_waste(view, &object.name, header));
     let cells = match &object.header {
         Some(header) if header.values_bytes() > room && selections.contains(&Selection::Siblings) => {
             Err(header.values_bytes())
@@ -98,38 +94,44 @@ pub(crate) fn open(
         |data_type| view.reserved_bytes(|| row_key::scan_prefix(&row_key::subtree(data_type, &path)).to_vec());
     match header.values_bytes() + spread.map_or(0, reserved_bytes) {
         bytes if bytes > room => Ok(Err(bytes)),
-        _ => opened(view, &header, path, from).map(Ok),
+        _ => opened(view, header, path, from).map(Ok),
     }
 }
 
 /// Opens an object with a known header.
 pub(crate) fn opened(
     view: &TreeView,
-    header: &Header,
+    header: Header,
     path: Path,
     from: Option<CellKey>,
 ) -> Result<OpenObject, StoreError> {
-    let values = values(view, header)?;
+    let values = values(view, &header)?;
+    let seen = object::context_of(&values);
     // Every write of the object also writes its header. So a reader of the header already depends on all of these
     // writes.
-    let scan = LiveScan::new(view, header, path, from)?;
-    let pages = LivePages { scan, seen: object::context_of(&values) };
-    Ok(OpenObject { values, pages: Box::new(pages) })
+    let pages: Box<dyn CellPages> = match header.body {
+        Body::Packed(packed) => {
+            Box::new(PackedPage { tree: Some(packed.tree), actors: header.actors, path, from, seen })
+        }
+        _ => Box::new(LivePages { scan: LiveScan::new(view, &header, path, from)?, seen }),
+    };
+    Ok(OpenObject { values, pages })
 }
 
-/// Finds an object, and attributes the dead cells that the view's scans meet to it.
+/// Attributes the dead cells that the view's scans meet to an object.
 #[inline]
-fn find_for_scan(view: &TreeView, name: &ObjectName) -> Result<Box<StoredObject>, StoreError> {
-    let object = StoredObject::find(view, name)?;
-    if object.header.as_ref().is_some_and(|header| header.spread_data_type().is_some()) {
-        view.attribute_waste_to(&object.name.row);
+fn attribute_waste(view: &TreeView, name: &RowKey, header: &Header) {
+    if header.spread_data_type().is_some() {
+        view.attribute_waste_to(&name.row);
     }
-    Ok(object)
 }
 
 /// The header of an object. If the object does not exist, the header is empty.
+#[inline]
 fn header_or_empty(view: &TreeView, name: &ObjectName) -> Result<Header, StoreError> {
-    Ok(find_for_scan(view, name)?.header.unwrap_or_else(|| Header::new(RowId([0; 16]))))
+    let name = row_key::name(name);
+    let Some(row) = view.get(&name.row)? else { return Ok(Header::new(RowId([0; 16]))) };
+    Header::of_row(&row).inspect(|header| attribute_waste(view, &name, header))
 }
 
 /// The state of an object in the store. Of a large plain value it has only what the header tells.
@@ -152,7 +154,7 @@ pub(crate) fn inspect(view: &TreeView, name: &ObjectName) -> Result<ObjectState,
     if !cells.is_empty() {
         values = LiveCells::new([values.all(), &cells].concat());
     }
-    let layout = if header.packed.is_some() { Layout::Packed } else { Layout::Spread };
+    let layout = if header.is_spread() { Layout::Spread } else { Layout::Packed };
     Ok(ObjectState { values: Seen::at_one_moment(values), layout, floors: header.floors })
 }
 
@@ -165,30 +167,46 @@ fn sibling_key(sibling: &SiblingEntry) -> CellKey {
 /// # Errors
 /// When a row cannot be read.
 pub(super) fn values(view: &TreeView, header: &Header) -> Result<LiveCells, StoreError> {
-    live_cells(view, header, &Selection::values())
+    let mut cells = Vec::with_capacity(header.actors.len() + header.siblings.len());
+    add_presence(header, &mut cells);
+    siblings(view, header, &Selection::Siblings, &mut cells)?;
+    Ok(LiveCells::new(cells))
+}
+
+fn add_presence(header: &Header, cells: &mut Vec<Cell>) {
+    for dot in header.presence() {
+        cells.push(Cell {
+            key: CellKey { path: Path::root(), element: Element::Presence },
+            dot,
+            payload: Payload::Mark,
+        });
+    }
 }
 
 /// The selected live cells.
-fn live_cells(store: &TreeView, header: &Header, selections: &[Selection]) -> Result<LiveCells, StoreError> {
-    let view = &header.rows(store);
+fn live_cells(view: &TreeView, header: &Header, selections: &[Selection]) -> Result<LiveCells, StoreError> {
     let (mut cells, mut keys) = (Vec::with_capacity(selections.len()), CellKeys::default());
     for selection in selections {
-        match selection {
-            Selection::Key(CellKey { element: Element::Sibling(_), .. }) | Selection::Siblings => {
+        if matches!(selection, Selection::Subtree(path) if path.fields().is_empty()) {
+            add_presence(header, &mut cells);
+        }
+        match (selection, &header.body) {
+            (Selection::Key(CellKey { element: Element::Sibling(_), .. }) | Selection::Siblings, _) => {
                 siblings(view, header, selection, &mut cells)?;
             }
-            Selection::Key(key) => cells_at(view, header, key, &mut keys, &mut cells)?,
-            Selection::Subtree(path) => {
-                let _all = LiveScan::new(store, header, path.clone(), None)?.visit(|cell| {
+            (Selection::Key(key), _) if key.is_root_presence() => add_presence(header, &mut cells),
+            (Selection::Key(key), Body::Packed(packed)) => packed.tree.cells_at(&header.actors, key, &mut cells)?,
+            (Selection::Key(key), _) => cells_at(view, header, key, &mut keys, &mut cells)?,
+            (Selection::Subtree(path), Body::Packed(packed)) => {
+                packed.tree.cells_within(&header.actors, path, &mut cells)?
+            }
+            (Selection::Subtree(path), _) => {
+                let _all = LiveScan::new(view, header, path.clone(), None)?.visit(|cell| {
                     cells.push(cell.to_cell()?);
                     Ok(ControlFlow::Continue(()))
                 })?;
             }
         }
-    }
-    let root = CellKey { path: Path::root(), element: Element::Presence };
-    if selections.iter().any(|selection| selection.takes(&root)) {
-        cells.extend(header.presence().map(|dot| Cell { key: root.clone(), dot, payload: Payload::Mark }));
     }
     Ok(LiveCells::new(cells))
 }
@@ -200,7 +218,7 @@ fn siblings(view: &dyn View, header: &Header, selection: &Selection, cells: &mut
         if !selection.takes(&key) {
             continue;
         }
-        let payload = Payload::Content(plain_value(view, header.id, sibling)?);
+        let payload = Payload::Content(plain_value(view, header, sibling)?);
         cells.push(Cell { key, dot: sibling.dot, payload });
     }
     Ok(())
@@ -212,12 +230,11 @@ fn siblings(view: &dyn View, header: &Header, selection: &Selection, cells: &mut
 /// When it does not exist or is damaged.
 pub(crate) fn plain_value(
     view: &dyn View,
-    id: RowId,
+    header: &Header,
     sibling: &SiblingEntry,
 ) -> Result<Box<content::Content>, StoreError> {
-    let row = row_key::sibling(id, sibling.slot);
     let missing = StoreError::Damaged { what: "sibling" };
-    let mut value = row_value::content(view.get(&row)?.ok_or(missing.clone())?)?;
+    let mut value = row_value::content(header.sibling_row(view, sibling.slot)?.ok_or(missing.clone())?)?;
     if row_value::take_time(&mut value)? != sibling.dot.time {
         return Err(missing);
     }
@@ -235,10 +252,12 @@ fn cells_at<'a>(
     keys: &mut CellKeys<'a>,
     cells: &mut Vec<Cell>,
 ) -> Result<(), StoreError> {
-    let Some(data_type) = header.data_type.filter(|_| !key.is_root_presence()) else { return Ok(()) };
+    let Some(data_type) = header.data_type else { return Ok(()) };
     let floors = floors_above(view, header, data_type, &key.path)?;
     for &(actor, _) in &header.actors {
-        let Some(value) = view.get(&keys.row(data_type, key, actor))? else { continue };
+        let row = keys.row(data_type, key, actor);
+        let value = if let Body::PackedV4(rows) = &header.body { rows.get(&row)? } else { view.get(&row)? };
+        let Some(value) = value else { continue };
         let mut value = row_value::content(value)?;
         let dot = Dot { actor, time: row_value::take_time(&mut value)? };
         if !floors.iter().any(|floor| floor.covers(key, dot)) {

@@ -79,7 +79,7 @@ impl LiveScan {
     pub(crate) fn new(view: &TreeView, header: &Header, path: Path, from: Option<CellKey>) -> Result<Self, StoreError> {
         let deepest = from.as_ref().map(|key| &key.path).filter(|at| at.is_within(&path)).unwrap_or(&path);
         let floors = match header.data_type {
-            Some(data_type) => floors_above(&header.rows(view), header, data_type, deepest)?,
+            Some(data_type) => floors_above(view, header, data_type, deepest)?,
             None => Vec::new(),
         };
         let rows = CellRows::new(view, header, &path, from.as_ref());

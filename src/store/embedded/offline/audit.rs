@@ -16,11 +16,10 @@ use crate::store::embedded::maps::change::pointer_rows;
 use crate::store::embedded::maps::codec::{StoredEntry, decode_pointer, decode_state, encode_pointer, encode_state};
 use crate::store::embedded::objects::header::Header;
 use crate::store::embedded::objects::read::plain_value;
-use crate::store::embedded::row_key::{self, CellRow, RowId};
+use crate::store::embedded::row_key::{self, RowId};
 use crate::store::embedded::row_value;
 use crate::store::embedded::tree::layers::TreeView;
 use crate::store::embedded::tree::view::{Range, View};
-use crate::store::encoding::payload::decode_payload;
 use crate::store::maps::PartitionState;
 use crate::support::receipt::StoreError;
 
@@ -121,6 +120,7 @@ impl<'a> Audit<'a> {
             () if former.is_some() => "older",
             () => return Ok(()),
         };
+        let fate = if header.upgrade()?.is_empty() { fate } else { "may be incomplete or older" };
         self.settle(fate, row, &value, Some(header.encode(&row_key::name(&name))))
     }
 
@@ -128,12 +128,12 @@ impl<'a> Audit<'a> {
     fn values(&mut self, name: &ObjectName, header: &mut Header) -> Result<bool, StoreError> {
         let listed = mem::take(&mut header.siblings);
         for sibling in &listed {
-            let content = match plain_value(&header.rows(self.view), header.id, sibling) {
+            let content = match plain_value(self.view, header, sibling) {
                 Err(StoreError::Damaged { .. }) => continue,
                 content => content?,
             };
             header.siblings.push(*sibling);
-            if header.packed.is_none() {
+            if header.is_spread() {
                 self.own(&row_key::sibling(header.id, sibling.slot));
             }
             for entry in content.index_entries().filter(|_| sibling.indexed) {
@@ -151,8 +151,8 @@ impl<'a> Audit<'a> {
         let (mut floors, mut is_whole) = (0, !self.gaps.iter().any(|gap| gap.meets(&prefix)));
         let mut rows = self.view.iter(Range::prefix(&prefix));
         while let Some((row, value)) = rows.next()? {
-            match is_floor(&row, value) {
-                Ok(is_floor) => floors += u32::from(is_floor),
+            match row_value::decode_cell(&row, &value) {
+                Ok(cell) => floors += u32::from(cell.is_none()),
                 Err(_) => {
                     is_whole = false;
                     (self.mend)(row, None)?;
@@ -211,15 +211,5 @@ impl<'a> Audit<'a> {
             }
         }
         self.derive(row, None)
-    }
-}
-
-/// Decodes a row of a data type. Returns whether it is a floor.
-fn is_floor(row: &Bytes, value: Bytes) -> Result<bool, StoreError> {
-    let (key, mut value) = row_value::open(row, value)?;
-    row_value::take_time(&mut value)?;
-    match row_key::parse_cell(&key)? {
-        CellRow::Floor(..) => Ok(true),
-        CellRow::Cell(key, _) => decode_payload(&key.element, value).map(|_| false),
     }
 }

@@ -117,7 +117,10 @@ impl AgingMap {
     fn assert_no_leftover_rows(&self) {
         Flusher::new(&self.bench.commits).finish_background_work();
         let members = self.fields.iter().map(|(_, members)| members.len() as u64).sum();
-        assert_eq!(row_count(&self.bench.tree.view()).unwrap(), 1 + self.header().packed.map_or(members, |_| 0));
+        assert_eq!(
+            row_count(&self.bench.tree.view()).unwrap(),
+            1 + if self.header().is_spread() { members } else { 0 }
+        );
         assert_eq!(self.header().floors, 0);
     }
 }
@@ -172,7 +175,7 @@ fn a_map_that_shrinks_is_packed_again_without_being_read() {
     map.update(0, Removal::Oldest(0), 2010);
     map.compact();
     map.update(0, Removal::Oldest(2000), 0);
-    assert!(map.header().packed.is_some());
+    assert!(!map.header().is_spread());
     assert_eq!(map.fetch(0), 0);
 }
 
@@ -257,7 +260,7 @@ fn a_cleanup_deletes_its_copy_when_the_disk_fills_up() {
 async fn a_stalled_reader_keeps_its_members_during_a_cleanup() {
     let mut map = due_for_cleanup();
     let old_id = map.header().data_type;
-    let mut pages = read::opened(&map.bench.tree.view(), &map.header(), Path::root(), None).unwrap().pages;
+    let mut pages = read::opened(&map.bench.tree.view(), map.header(), Path::root(), None).unwrap().pages;
     let mut count = pages.next().await.unwrap().len();
     map.update(0, Removal::Oldest(300), 50);
     map.compact();

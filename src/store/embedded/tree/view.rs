@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::domain::key::prefix_end;
 use crate::support::receipt::StoreError;
+use crate::support::slices::share;
 
 /// The rows of one moment.
 pub(crate) trait View {
@@ -44,11 +45,7 @@ impl<'a> Borrowed<'a> {
 
     /// The bytes for keeping. They are copied only if they cannot be shared.
     pub(crate) fn to_bytes(self) -> Bytes {
-        match self.owner {
-            _ if self.bytes.is_empty() => Bytes::new(),
-            Some(owner) if owner.as_ptr_range().contains(&self.bytes.as_ptr()) => owner.slice_ref(self.bytes),
-            _ => Bytes::copy_from_slice(self.bytes),
-        }
+        self.owner.map_or_else(|| Bytes::copy_from_slice(self.bytes), |owner| share(owner, self.bytes))
     }
 }
 
