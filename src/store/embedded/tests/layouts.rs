@@ -134,16 +134,16 @@ async fn all_layouts_give_the_same_values_and_contexts() {
     }
 }
 
-/// The map of `ombak bench map`, with an hour between its updates.
+/// Each map has 90 bytes of names and values, and an hour between its updates.
 #[test]
 fn a_map_of_four_fields_and_ten_members_takes_at_most_250_bytes_in_a_table() {
     const MAPS: u64 = 500;
     let mut bench = bench_with(RowLimits::default());
     for (key, member) in (0..MAPS).flat_map(|key| (0..10).map(move |member| (key, member))) {
-        let tags = SetOperation { adds: vec![format!("m{member}").into()], removes: vec![] };
+        let tags = SetOperation { adds: vec![format!("tag-{member}").into()], removes: vec![] };
         let updates = [
             ("visits", FieldOperation::Counter(1000)),
-            ("name", FieldOperation::Register(Some(vec![b'v'; 32].into()))),
+            ("name", FieldOperation::Register(Some(vec![b'v'; 20].into()))),
             ("active", FieldOperation::Flag(true)),
             ("tags", FieldOperation::Set(tags)),
         ];
