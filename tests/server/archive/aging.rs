@@ -17,7 +17,7 @@ fn change(field: &str, adds: Range<u64>, removes: Range<u64>) -> DtOp {
 
 fn fetched(server: &Server) -> DtFetchResp {
     let Reply::DtFetch(reply) = server.connect().ask(&fetch("maps", "k")) else { panic!("the fetch failed") };
-    reply
+    *reply
 }
 
 #[test]
