@@ -9,18 +9,23 @@ export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$root/target}
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
+# In one workspace with today's profiles, the releases share one build of this library and its dependencies.
+{ printf '[workspace]\nresolver = "3"\nmembers = ["release-*"]\n'; sed -n '/^\[profile/,$p' Cargo.toml; } >"$work/Cargo.toml"
+cp Cargo.lock rust-toolchain.toml "$work"
 for commit; do
-    mkdir "$work/$commit"
-    git archive "$commit" | tar -x -C "$work/$commit"
+    mkdir "$work/release-$commit"
+    git archive "$commit" | tar -x -C "$work/release-$commit"
     (
-        cd "$work/$commit"
+        cd "$work/release-$commit"
         # The release's library gives way to one that only hands on ours.
         echo 'pub use today::*;' >src/lib.rs
         # Since 0.3.0, a bench includes the etcd client that build.rs generates.
         [ -e proto/etcd.proto ] || rm build.rs
-        sed -i -e '/^members = /d' -e "s|^\[dependencies\]|&\ntoday = { package = \"ombak\", path = \"$root\" }|" Cargo.toml
-        cp "$root/Cargo.lock" .
-        cargo check --bins --benches --test '*' --quiet 2>"$work/log" || { cat "$work/log"; exit 1; }
+        sed -i -e "2s/ombak/release-$commit/" -e '/^\[workspace\]/,/^members = /d' \
+            -e "s|^\[dependencies\]|&\ntoday = { package = \"ombak\", path = \"$root\" }|" Cargo.toml
+        printf '[lib]\nname = "ombak"\n[[bin]]\nname = "ombak"\npath = "src/main.rs"\n' >>Cargo.toml
     )
-    echo "$commit: passed"
 done
+cd "$work"
+cargo check --workspace --bins --benches --test '*' --quiet 2>log || { cat log; exit 1; }
+echo "$*: passed"

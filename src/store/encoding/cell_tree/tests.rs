@@ -62,9 +62,12 @@ fn a_tree_has_the_cells_that_were_put_and_not_deleted() {
     for seed in 0..60 {
         let (random, mut tree, mut model) =
             (&mut Rng::with_seed(seed), CellTree::default(), BTreeMap::<_, Cell>::new());
-        let actors = &ACTORS[..random.usize(1..=3)];
+        let (actors, mut now) = (&ACTORS[..random.usize(1..=3)], 0);
         for _ in 0..40 {
-            let dots = [(); 2].map(|()| Dot { actor: random.choice(actors).unwrap().0, time: time(random) });
+            // The delta's own dot is the latest. The other dot belongs to a write that arrives late.
+            now += 1 + time(random).0 / 64;
+            let dots =
+                [now, random.u64(..now)].map(|time| Dot { actor: random.choice(actors).unwrap().0, time: Time(time) });
             let mut cells: Vec<_> =
                 [dots[0], dots[1], dots[0]].into_iter().flat_map(|dot| update(random, dot)).collect();
             let edit = if random.u8(..4) == 0 { Edit::Delete } else { Edit::Put(dots[0]) };
