@@ -1,9 +1,8 @@
 //! Cells, the smallest things that are stored, and the paths that lead to them.
 
 use std::cmp::Ordering;
-use std::hash::{Hash, Hasher};
 use std::sync::Arc;
-use std::{fmt, ptr, slice};
+use std::{ptr, slice};
 
 use bytes::Bytes;
 
@@ -42,10 +41,11 @@ pub struct FieldName {
 /// The fields that lead from an object's root to a field. The empty path is the root itself.
 ///
 /// Clones share the fields, because a request may write many cells under one path.
-#[derive(Clone, Default)]
+// Each list of fields has only one representation. The derived equality and hash depend on that.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Path(Fields);
 
-#[derive(Clone, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 enum Fields {
     #[default]
     None,
@@ -124,15 +124,6 @@ impl From<Vec<FieldName>> for Path {
     }
 }
 
-impl PartialEq for Path {
-    #[inline]
-    fn eq(&self, other: &Self) -> bool {
-        self.is_clone_of(other) || self.fields() == other.fields()
-    }
-}
-
-impl Eq for Path {}
-
 impl Ord for Path {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
@@ -144,18 +135,6 @@ impl PartialOrd for Path {
     #[inline]
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
-    }
-}
-
-impl Hash for Path {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.fields().hash(state);
-    }
-}
-
-impl fmt::Debug for Path {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Path").field(&self.fields()).finish()
     }
 }
 

@@ -22,6 +22,8 @@ fn members_that_come_and_go_leave_neither_rows_nor_files() {
     let unflushed_bytes = 64 * 1024 * 1024 / divisor;
     let bench = Workbench::open(EmbeddedOptions {
         unflushed_size_bytes_max: unflushed_bytes as usize,
+        // These writes hardly fill the memtable, so only the growth of the log causes flushes.
+        log_file_size_bytes: unflushed_bytes / 128,
         durability: Durability::NoneForBenches,
         rows: RowLimits::default(),
         ..options(dir.path())

@@ -128,17 +128,12 @@ impl ValueEncoder {
     /// # Errors
     /// When the value is too large for the reply.
     pub fn begin_field(&mut self, name: &Bytes, kind: MapFieldType) -> Result<(), ValueTooLarge> {
-        self.begin_entry(name, kind)
-    }
-
-    #[inline]
-    pub(crate) fn begin_entry(&mut self, name: &[u8], kind: MapFieldType) -> Result<(), ValueTooLarge> {
         let number = self.number(|numbers| numbers.map, ENTRY_MAP);
         self.begin(number);
         self.encoded.push(0);
         self.entries.push(self.encoded.len());
-        // The type and the two keys have a byte each.
-        let field_bytes = encoded_len_varint(name.len() as u64) + name.len() + 3;
+        // The type and its key have a byte each.
+        let field_bytes = prost::encoding::bytes::encoded_len(FIELD_NAME, name) + 2;
         self.begin(ENTRY_FIELD);
         self.varint(field_bytes);
         self.bytes(FIELD_NAME, name)?;

@@ -123,7 +123,7 @@ impl<'a> ObjectChange<'a> {
     /// When a necessary row cannot be read. The batch must not be used then.
     pub(crate) fn apply(mut self, delta: &Delta) -> Result<(), StoreError> {
         if let Body::PackedV4(_) = self.header.body {
-            self.upgrade()?;
+            self.header.upgrade()?;
         }
         if self.header.is_spread() {
             self.batch.view().attribute_waste_to(&self.name.row);
@@ -160,15 +160,6 @@ impl<'a> ObjectChange<'a> {
             self.batch.finish(self.name.row, header);
         }
         Ok(())
-    }
-
-    #[cold]
-    fn upgrade(&mut self) -> Result<(), StoreError> {
-        let too_deep = self.header.upgrade()?;
-        if !too_deep.is_empty() {
-            self.spread()?;
-        }
-        too_deep.iter().try_for_each(|cell| self.put_row(cell))
     }
 
     fn expect_rows_of(&mut self, delta: &Delta) {

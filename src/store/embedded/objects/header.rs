@@ -11,7 +11,6 @@ use smallvec::SmallVec;
 
 use super::packed::{ActorList, Packed};
 use super::packed_v4::PackedRows;
-use crate::domain::cell::Cell;
 use crate::domain::content::Content;
 use crate::domain::dot::{ActorId, Dot, Time};
 use crate::store::embedded::options::RowLimits;
@@ -118,17 +117,22 @@ impl Header {
         }
     }
 
-    /// Converts the packed rows of an earlier format. Returns their cells if they are nested too deeply for a tree.
-    pub(crate) fn upgrade(&mut self) -> Result<Vec<Cell>, StoreError> {
-        let Body::PackedV4(rows) = &self.body else { return Ok(Vec::new()) };
+    /// Converts the packed rows of an earlier format.
+    #[cold]
+    pub(crate) fn upgrade(&mut self) -> Result<(), StoreError> {
+        let Body::PackedV4(rows) = &self.body else { return Ok(()) };
         let (cells, mut packed) = (rows.cells()?, Packed::default());
         for &SiblingEntry { slot, .. } in &self.siblings {
             packed.siblings.extend(rows.get(&row_key::sibling(self.id, slot))?.map(|value| (slot, value)));
         }
-        let fits =
-            packed.tree.edit(&self.actors, Edit::Put(self.id.dot()), &mut cells.iter().collect(), TreeSize::MAX)?;
+        // Servers have packed at most 128 cells, which cannot be nested more deeply than a tree allows.
+        if !packed.tree.edit(&self.actors, Edit::Put(self.id.dot()), &mut cells.iter().collect(), TreeSize::MAX)? {
+            return Err(StoreError::failed(
+                "this object was packed in an earlier format, and is nested too deeply to convert",
+            ));
+        }
         self.body = Body::Packed(packed);
-        Ok(if fits { Vec::new() } else { cells })
+        Ok(())
     }
 
     /// The id of the data type, if its cells have rows of their own.
@@ -246,7 +250,7 @@ impl Header {
         match &header.body {
             Body::Spread => {}
             Body::Packed(packed) => packed.tree.check(&header.actors)?,
-            Body::PackedV4(_) => drop(header.clone().upgrade()?),
+            Body::PackedV4(rows) => drop(rows.cells()?),
         }
         Ok(header)
     }

@@ -120,7 +120,7 @@ impl<'a> Audit<'a> {
             () if former.is_some() => "older",
             () => return Ok(()),
         };
-        let fate = if header.upgrade()?.is_empty() { fate } else { "may be incomplete or older" };
+        header.upgrade()?;
         self.settle(fate, row, &value, Some(header.encode(&row_key::name(&name))))
     }
 
