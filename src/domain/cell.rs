@@ -1,8 +1,6 @@
 //! Cells, the smallest things that are stored, and the paths that lead to them.
 
-use std::cmp::Ordering;
 use std::sync::Arc;
-use std::{ptr, slice};
 
 use bytes::Bytes;
 
@@ -41,18 +39,9 @@ pub struct FieldName {
 /// The fields that lead from an object's root to a field. The empty path is the root itself.
 ///
 /// Clones share the fields, because a request may write many cells under one path.
-// Each list of fields has only one representation. The derived equality and hash depend on that.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Path(Fields);
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-enum Fields {
-    #[default]
-    None,
-    /// Most fields are not nested, and their paths need no allocation.
-    One(FieldName),
-    Many(Arc<[FieldName]>),
-}
+// The root is always `None`, and never an empty list. The derived order and equality depend on that.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Path(Option<Arc<[FieldName]>>);
 
 impl Path {
     /// The object's root.
@@ -63,43 +52,32 @@ impl Path {
     /// The path of a field of the map at this path.
     #[inline]
     pub fn child(&self, field: FieldName) -> Self {
-        if let Fields::None = self.0 { Self(Fields::One(field)) } else { self.nested(field) }
-    }
-
-    #[inline(never)]
-    fn nested(&self, field: FieldName) -> Self {
-        Self(Fields::Many(self.fields().iter().cloned().chain([field]).collect()))
+        match &self.0 {
+            None => Self(Some(Arc::new([field]))),
+            Some(outer) => Self(Some(outer.iter().cloned().chain([field]).collect())),
+        }
     }
 
     /// The path of a field inside other fields.
     pub(crate) fn of(outer: Vec<FieldName>, field: FieldName) -> Self {
-        Self(if outer.is_empty() {
-            Fields::One(field)
+        if outer.is_empty() {
+            Self::root().child(field)
         } else {
-            Fields::Many(outer.into_iter().chain([field]).collect())
-        })
+            Self(Some(outer.into_iter().chain([field]).collect()))
+        }
     }
 
     /// Whether one path is a clone of the other. Then they are equal, and no names need to be compared.
-    #[inline(always)]
     pub(crate) fn is_clone_of(&self, other: &Path) -> bool {
         match (&self.0, &other.0) {
-            (Fields::One(own), Fields::One(others)) => {
-                ptr::eq(&own.name[..], &others.name[..]) && own.kind == others.kind
-            }
-            (Fields::Many(own), Fields::Many(others)) => Arc::ptr_eq(own, others),
-            (own, others) => matches!((own, others), (Fields::None, Fields::None)),
+            (Some(own), Some(others)) => Arc::ptr_eq(own, others),
+            (own, others) => own.is_none() && others.is_none(),
         }
     }
 
     /// The fields, from the root on.
-    #[inline(always)]
     pub fn fields(&self) -> &[FieldName] {
-        match &self.0 {
-            Fields::None => &[],
-            Fields::One(field) => slice::from_ref(field),
-            Fields::Many(fields) => fields,
-        }
+        self.0.as_deref().unwrap_or_default()
     }
 
     /// The paths of the root, of every field on the way, and of the field itself.
@@ -107,8 +85,7 @@ impl Path {
         (0..=self.fields().len()).map(|count| match count {
             0 => Self::root(),
             whole if whole == self.fields().len() => self.clone(),
-            1 => Self(Fields::One(self.fields()[0].clone())),
-            part => Self(Fields::Many(self.fields()[..part].into())),
+            part => Self(Some(self.fields()[..part].into())),
         })
     }
 
@@ -119,22 +96,8 @@ impl Path {
 }
 
 impl From<Vec<FieldName>> for Path {
-    fn from(mut fields: Vec<FieldName>) -> Self {
-        fields.pop().map_or_else(Self::root, |last| Self::of(fields, last))
-    }
-}
-
-impl Ord for Path {
-    #[inline]
-    fn cmp(&self, other: &Self) -> Ordering {
-        if self.is_clone_of(other) { Ordering::Equal } else { self.fields().cmp(other.fields()) }
-    }
-}
-
-impl PartialOrd for Path {
-    #[inline]
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
+    fn from(fields: Vec<FieldName>) -> Self {
+        Self((!fields.is_empty()).then(|| fields.into()))
     }
 }
 

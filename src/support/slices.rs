@@ -1,17 +1,9 @@
 //! Shares parts of a buffer.
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 
-/// Returns `part` as a share of `whole`, or as a copy if it lies elsewhere. Unlike `Bytes::slice_ref`, this can be
-/// inlined, which halves its instructions.
-#[inline(always)]
+/// Returns `part` as a share of `whole`, or as a copy if it lies elsewhere.
+#[inline]
 pub(crate) fn share(whole: &Bytes, part: &[u8]) -> Bytes {
-    let start = part.as_ptr().addr().wrapping_sub(whole.as_ptr().addr());
-    if part.is_empty() || whole.len().checked_sub(start).is_none_or(|rest| rest < part.len()) {
-        return Bytes::copy_from_slice(part);
-    }
-    let mut shared = whole.clone();
-    shared.advance(start);
-    shared.truncate(part.len());
-    shared
+    if whole.as_ptr_range().contains(&part.as_ptr()) { whole.slice_ref(part) } else { Bytes::copy_from_slice(part) }
 }

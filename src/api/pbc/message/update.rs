@@ -7,18 +7,17 @@ use prost::{DecodeError, Message};
 use super::fields::Field;
 use super::generated::extended::DtUpdateReq;
 use super::generated::{DtFetchReq, DtOp};
-use crate::support::slices::share;
 
 pub(super) fn decode(frame: &Bytes) -> Result<Box<DtUpdateReq>, DecodeError> {
     let (mut request, mut rest) = (Box::<DtUpdateReq>::default(), &frame[..]);
     while !rest.is_empty() {
         let (field, encoded) = Field::take_with_encoding(&mut rest)?;
         match field.number {
-            1 => request.bucket = Some(share(frame, field.bytes()?)),
-            2 => request.key = Some(share(frame, field.bytes()?)),
-            3 => request.r#type = Some(share(frame, field.bytes()?)),
+            1 => request.bucket = Some(frame.slice_ref(field.bytes()?)),
+            2 => request.key = Some(frame.slice_ref(field.bytes()?)),
+            3 => request.r#type = Some(frame.slice_ref(field.bytes()?)),
             5 => merge_op(request.op.get_or_insert_default(), frame, field.bytes()?)?,
-            _ => request.merge(share(frame, encoded))?,
+            _ => request.merge(frame.slice_ref(encoded))?,
         }
     }
     Ok(request)
@@ -30,10 +29,10 @@ pub(super) fn decode_fetch(frame: &Bytes) -> Result<DtFetchReq, DecodeError> {
     while !rest.is_empty() {
         let (field, encoded) = Field::take_with_encoding(&mut rest)?;
         match field.number {
-            1 => request.bucket = Some(share(frame, field.bytes()?)),
-            2 => request.key = Some(share(frame, field.bytes()?)),
-            3 => request.r#type = Some(share(frame, field.bytes()?)),
-            _ => request.merge(share(frame, encoded))?,
+            1 => request.bucket = Some(frame.slice_ref(field.bytes()?)),
+            2 => request.key = Some(frame.slice_ref(field.bytes()?)),
+            3 => request.r#type = Some(frame.slice_ref(field.bytes()?)),
+            _ => request.merge(frame.slice_ref(encoded))?,
         }
     }
     Ok(request)
@@ -44,7 +43,7 @@ fn merge_op(op: &mut DtOp, frame: &Bytes, mut rest: &[u8]) -> Result<(), DecodeE
         let (field, encoded) = Field::take_with_encoding(&mut rest)?;
         match field.number {
             3 => op.map_op.get_or_insert_default().merge_part(frame, field.bytes()?)?,
-            _ => op.merge(share(frame, encoded))?,
+            _ => op.merge(frame.slice_ref(encoded))?,
         }
     }
     Ok(())

@@ -21,7 +21,6 @@ use crate::store::encoding::cell_tree::{CellTree, Edit, TreeSize};
 use crate::store::encoding::payload::take_bool;
 use crate::store::encoding::varint::{put_string, put_varint, take_string, take_varint};
 use crate::support::receipt::StoreError;
-use crate::support::slices::share;
 use crate::support::sorting::CollectTree;
 
 /// The description of an object.
@@ -311,7 +310,7 @@ impl Header {
         let body = if flags & IS_PACKED != 0 {
             let mut values = SmallVec::new();
             for sibling in &siblings {
-                values.push((sibling.slot, share(whole, take_string(&mut value)?)));
+                values.push((sibling.slot, whole.slice_ref(take_string(&mut value)?)));
             }
             let tree = if data_type.is_some() {
                 CellTree::take(whole, &mut value, id.dot().time)?
@@ -321,7 +320,7 @@ impl Header {
             Body::Packed(Packed { siblings: values, tree })
         } else if flags & COMPACT == 0 && take_bool(&mut value)? {
             let size_bytes = value.try_get_u32().ok()? as usize;
-            Body::PackedV4(PackedRows::new(share(whole, value.split_off(..size_bytes)?)))
+            Body::PackedV4(PackedRows::new(whole.slice_ref(value.split_off(..size_bytes)?)))
         } else {
             Body::Spread
         };

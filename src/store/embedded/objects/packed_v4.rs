@@ -14,7 +14,6 @@ use crate::store::embedded::row_value;
 use crate::store::embedded::tree::view::{Borrowed, Flow};
 use crate::store::encoding::varint::take_string;
 use crate::support::receipt::StoreError;
-use crate::support::slices::share;
 
 const DAMAGED: StoreError = StoreError::Damaged { what: "packed rows" };
 
@@ -42,7 +41,7 @@ impl PackedRows {
         while !rest.is_empty() {
             let Some((table, suffix, value)) = take_row(&mut rest) else { return Err(DAMAGED) };
             if key.first() == Some(&table) && key.get(PREFIX_BYTES..) == Some(suffix) {
-                return Ok(Some(share(&self.encoded, value)));
+                return Ok(Some(self.encoded.slice_ref(value)));
             }
         }
         Ok(None)

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use super::entry::{self, COUNTER, Dots, Entry, FLAG, PRESENCE, WITH_PRESENCE, compare_names, seek, sort_key};
-use crate::domain::cell::{Cell, FieldName};
+use crate::domain::cell::{Cell, FieldName, Path};
 use crate::domain::dot::{Dot, Time};
 use crate::store::encoding::payload::payload_bytes;
 
@@ -27,22 +27,20 @@ impl Edit {
     }
 }
 
-/// Orders cells by key and actor, faster than the derived order of their keys.
+/// The derived order of paths, with fewer instructions.
 #[inline(always)]
-pub(super) fn compare_cells(a: &Cell, b: &Cell) -> Ordering {
-    if !a.key.path.is_clone_of(&b.key.path) {
-        let (fields_a, fields_b) = (a.key.path.fields(), b.key.path.fields());
-        for (a, b) in fields_a.iter().zip(fields_b) {
-            match compare_names(&a.name, &b.name).then_with(|| a.kind.cmp(&b.kind)) {
-                Ordering::Equal => {}
-                unequal => return unequal,
-            }
-        }
-        if fields_a.len() != fields_b.len() {
-            return fields_a.len().cmp(&fields_b.len());
+pub(super) fn compare_paths(a: &Path, b: &Path) -> Ordering {
+    for (a, b) in a.fields().iter().zip(b.fields()) {
+        match compare_names(&a.name, &b.name).then_with(|| a.kind.cmp(&b.kind)) {
+            Ordering::Equal => {}
+            unequal => return unequal,
         }
     }
-    a.key.element.cmp(&b.key.element).then_with(|| a.dot.actor.cmp(&b.dot.actor))
+    a.fields().len().cmp(&b.fields().len())
+}
+
+pub(super) fn compare_cells(a: &Cell, b: &Cell) -> Ordering {
+    (&a.key, a.dot.actor).cmp(&(&b.key, b.dot.actor))
 }
 
 /// Each step returns `None` if the old tree is damaged, or if it has set `is_too_large`.

@@ -11,11 +11,13 @@ mod merge;
 #[cfg(test)]
 mod tests;
 
+use std::cmp::Ordering;
+
 use bytes::Bytes;
 use smallvec::SmallVec;
 
 use self::entry::{Dots, Entry, FIELD, MEMBER, PRESENCE, WITH_PRESENCE, seek, sort_key};
-use self::merge::{DEPTH_MAX, Merge, compare_cells};
+use self::merge::{DEPTH_MAX, Merge, compare_cells, compare_paths};
 use super::varint::{put_string, put_varint, take_string, take_varint, time_at, time_offset};
 use crate::domain::cell::{Cell, CellKey, FieldName, Path};
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
@@ -72,7 +74,7 @@ impl CellTree {
     #[inline(always)]
     pub(crate) fn take(row: &Bytes, rest: &mut &[u8], origin: Time) -> Option<Self> {
         let (base, count) = (time_at(origin, take_varint(rest)?), take_varint(rest)?);
-        Some(Self { base, count, stored: share(row, take_string(rest)?), changed: None })
+        Some(Self { base, count, stored: row.slice_ref(take_string(rest)?), changed: None })
     }
 
     /// Appends the tree. It is shortest if `origin` is the time of its first cell.
@@ -103,15 +105,7 @@ impl CellTree {
     ) -> Result<bool, StoreError> {
         let Some(first) = cells.first() else { return Ok(true) };
         let base = if self.count == 0 { first.dot.time } else { self.base };
-        let mut has_duplicates = false;
-        cells.sort_by(|a, b| {
-            let order = compare_cells(a, b);
-            has_duplicates |= order.is_eq();
-            order
-        });
-        if has_duplicates {
-            remove_duplicates(cells, edit);
-        }
+        sort_cells(cells, edit);
         let out = Vec::with_capacity(self.entries().len() + CELL_BYTES * cells.len());
         let (dots, count) = (Dots { actors, base }, self.count as usize);
         let mut merge = Merge { edit, dots, bytes_max: size_max.bytes, out, count, is_too_large: false };
@@ -253,6 +247,28 @@ impl CellTree {
 impl PartialEq for CellTree {
     fn eq(&self, other: &Self) -> bool {
         (self.base, self.count, self.entries()) == (other.base, other.count, other.entries())
+    }
+}
+
+/// Sorts cells, and removes duplicates. An update has the cells of each field together and in order, so it usually
+/// suffices to sort those groups.
+fn sort_cells(cells: &mut EditedCells<'_>, edit: Edit) {
+    let mut groups = SmallVec::<[&[&Cell]; 8]>::new();
+    for group in cells.chunk_by(|a, b| a.key.path.is_clone_of(&b.key.path) && a.key.element < b.key.element) {
+        groups.push(group);
+    }
+    let mut is_interleaved = false;
+    groups.sort_by(|a, b| {
+        let order = a.first().zip(b.first()).map_or(Ordering::Equal, |(a, b)| compare_paths(&a.key.path, &b.key.path));
+        is_interleaved |= order.is_eq();
+        order
+    });
+    let mut sorted = EditedCells::new();
+    groups.into_iter().flatten().for_each(|cell| sorted.push(cell));
+    *cells = sorted;
+    if is_interleaved {
+        cells.sort_by(|a, b| compare_cells(a, b));
+        remove_duplicates(cells, edit);
     }
 }
 

@@ -6,7 +6,6 @@ use prost::DecodeError;
 
 use super::wire::MapOp;
 use crate::api::pbc::message::fields::for_each;
-use crate::support::slices::share;
 
 /// A `MapField`.
 #[derive(Clone, Copy, Default)]
@@ -79,7 +78,7 @@ impl MapOp {
                 3 => &mut self.third,
                 _ => return Ok(()),
             };
-            field.bytes().map(|element| push(elements, share(frame, element)))
+            field.bytes().map(|element| push(elements, frame.slice_ref(element)))
         })
     }
 }
@@ -106,8 +105,8 @@ fn merge_set(
     message: &[u8],
 ) -> Result<(), DecodeError> {
     for_each(message, |field| match field.number {
-        1 => field.bytes().map(|member| push(adds, share(element, member))),
-        2 => field.bytes().map(|member| push(removes, share(element, member))),
+        1 => field.bytes().map(|member| push(adds, element.slice_ref(member))),
+        2 => field.bytes().map(|member| push(removes, element.slice_ref(member))),
         _ => Ok(()),
     })
 }

@@ -12,7 +12,6 @@ use crate::api::pbc::message::generated::map_update::FlagOp;
 use crate::api::pbc::message::generated::{MapField, MapUpdate};
 use crate::domain::cell::{FieldKind, FieldName};
 use crate::domain::datatype::{FieldOperation, FieldUpdate, MapOperation, SetOperation};
-use crate::support::slices::share;
 
 /// Parses an operation, and remembers the layout that its parts reveal.
 pub(super) struct Reader {
@@ -83,7 +82,7 @@ impl Reader {
                 FieldOperation::Set(SetOperation { adds, removes })
             }
             // Only this operation may be missing: clients leave it out for a null value.
-            MapFieldType::Register => FieldOperation::Register(update.register.map(|value| share(element, value))),
+            MapFieldType::Register => FieldOperation::Register(update.register.map(|value| element.slice_ref(value))),
             MapFieldType::Flag => {
                 let number = update.flag.ok_or(missing)?;
                 match FlagOp::try_from(number) {
@@ -121,7 +120,7 @@ fn name_and_type(element: &Bytes, field: FieldParts<'_>) -> Result<(Bytes, MapFi
     let name = field.name.ok_or(MapOpDefect::NameMissing)?;
     let number = field.kind.ok_or(MapOpDefect::TypeMissing)?;
     let kind = MapFieldType::try_from(number).map_err(|_| MapOpDefect::TypeUnknown { number })?;
-    Ok((share(element, name), kind))
+    Ok((element.slice_ref(name), kind))
 }
 
 /// The error of an element in the words of the generated decoder, which name the field.
