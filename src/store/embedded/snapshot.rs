@@ -49,11 +49,11 @@ impl EmbeddedSnapshot {
         register_of: RegisterOf<'_>,
     ) -> Result<Option<(ObjectName, OpenObject)>, StoreError> {
         let Some((row, value)) = self.names.next_uncounted()? else { return Ok(None) };
-        let (key, value) = row_value::open(&row, value)?;
-        let header = Header::decode(value)?;
+        let header = Header::of_row(&value)?;
+        let (key, _) = row_value::open(&row, value)?;
         memory.make_room(header.values_bytes()).await?;
         let name = row_key::parse_name(&key)?;
-        let object = opened(&self.view, &header, (Path::root(), None), register_of(&name.bucket).as_ref())?;
+        let object = opened(&self.view, header, (Path::root(), None), register_of(&name.bucket).as_ref())?;
         memory.take(values_bytes(&object.values)).await?;
         Ok(Some((name, object)))
     }
