@@ -39,6 +39,8 @@ pub(crate) enum Unmet {
     Condition(FailedCondition),
     /// The update names a nested field with a dot.
     DottedName(DottedName),
+    /// A replacement tries to change the read-only expiry time.
+    EditedExpiry,
     /// `if_none_match`.
     Matches(Version),
     /// `if_modified_since`.

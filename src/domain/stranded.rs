@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::cell::{Cell, CounterShare, Element, Path, Payload};
 use super::delta::Delta;
 use super::dot::{ActorId, Dot, Time};
+use super::expiry::Expiry;
 use super::floor::{Floor, FloorTarget, Floors};
 use super::idempotency::UsedKey;
 use super::imported::generation_of;
@@ -71,7 +72,7 @@ pub(crate) enum Unmergeable {
     TooLarge,
     #[error("a retried replacement of this map has changed different fields on the two servers")]
     RetryDiffers,
-    #[error("the write has outlived its TTL, and the object may have been created again here")]
+    #[error("the object may have expired here since the write")]
     Expired,
     #[error("the amount of the increment depends on an earlier write that was not merged")]
     UnknownAmount,
@@ -112,16 +113,26 @@ impl StrandedWrite {
         subtrees.any(|floor| floor.context.time_of(self.delta.dot.actor).is_some())
     }
 
-    /// Why expiry rules out the write, if it does. `is_past_ttl` tells whether the write is older than the TTL.
-    pub(crate) fn expiry_conflict(&self, seen: &LiveCells, is_past_ttl: bool) -> Option<Unmergeable> {
-        let (Delta { dot, puts, floors }, writers) = (&self.delta, seen.data_type_clock());
-        if puts.is_empty() && floors.iter().any(|it| it.target == FloorTarget::Subtree(Path::root())) {
-            let is_renewed = !surviving(seen.all(), &self.floors()).data_type_clock().is_empty();
-            return is_renewed.then_some(Unmergeable::Renewed);
+    /// Whether the write removes an expired object that was renewed on the primary.
+    pub(crate) fn expires_renewed(&self, seen: &LiveCells) -> bool {
+        let Delta { puts, floors, .. } = &self.delta;
+        puts.is_empty()
+            && floors.iter().any(|it| it.target == FloorTarget::Subtree(Path::root()))
+            && !surviving(seen.all(), &self.floors()).data_type_clock().is_empty()
+    }
+
+    /// Whether the write may update an object that the primary has removed as expired. It would then add old data to a
+    /// new object, or leave part of a map without its deadline.
+    pub(crate) fn may_update_expired(&self, seen: &LiveCells, expiry: &Expiry, now: Duration) -> bool {
+        let (Delta { dot, puts, .. }, writers) = (&self.delta, seen.data_type_clock());
+        if writers.time_of(dot.actor).is_some() || !puts.iter().any(|cell| cell.key.is_root_presence()) {
+            return false;
         }
-        let may_be_new_object = !writers.is_empty() && writers.time_of(dot.actor).is_none();
-        let is_update = puts.iter().any(|cell| cell.key.is_root_presence());
-        (is_past_ttl && is_update && may_be_new_object).then_some(Unmergeable::Expired)
+        let end = match expiry.map_deadline(puts) {
+            None if expiry.register().is_some() => return writers.entries().iter().all(|(_, time)| *time > dot.time),
+            deadline => deadline.or(expiry.by_ttl(Duration::from_micros(dot.time.0)).end),
+        };
+        !writers.is_empty() && end.is_some_and(|end| now > end)
     }
 
     /// Cells with another dot come from an import, or from an earlier merge that has already subtracted the offsets.

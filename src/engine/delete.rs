@@ -32,13 +32,10 @@ impl Engine {
         let (inner, props) = (&self.inner, &*self.plain_props(&name.bucket)?);
         let condition = props.is_consistent().then(|| consistent::delete(&mut request));
 
-        let mut reservation = match guarantees.keyed(name, |hash| hash.bytes(b"delete").optional(&request.context)) {
-            Some(keyed) => {
-                let is_conditional = condition.is_some() || guarantees.is_conditional();
-                Box::pin(inner.once(keyed, (props, guarantees), request.write.timeout, is_conditional, receipt)).await?
-            }
-            None => Once::Unkeyed,
-        };
+        let keyed = guarantees.keyed(name, |hash| hash.bytes(b"delete").optional(&request.context));
+        let is_conditional = condition.is_some() || guarantees.is_conditional();
+        let mut reservation =
+            inner.once(keyed, (props, guarantees), request.write.timeout, is_conditional, receipt).await?;
         if reservation.is_repeated() {
             inner.replicate_retry(name, props, request.write).await?;
             return Ok(WriteOutcome::Applied);

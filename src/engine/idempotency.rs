@@ -78,17 +78,31 @@ impl Engine {
         };
         self.inner.check_name(name)?;
         let (props, mut receipt) = (self.plain_props(&name.bucket)?, Receipt::default());
-        let mut once = self.inner.once(keyed, (&props, guarantees), None, false, &mut receipt).await?;
+        let mut once = self.inner.reserve_key(keyed, (&props, guarantees), None, false, &mut receipt).await?;
         self.inner.use_key(&mut once, &mut receipt).await
     }
 }
 
 impl Inner {
-    /// Waits until no other write has the key, and looks whether one has used it. Call this before the object is locked.
+    /// Reserves the write's key, if it has one, or finds that the write was already applied. Call this before the object is
+    /// locked.
     ///
     /// # Errors
     /// When another request has used it, or there are too many keys.
     pub(super) async fn once<'a>(
+        &'a self,
+        write: Option<KeyedWrite<'a>>,
+        rules: (&BucketProps, &Guarantees),
+        timeout: Option<Duration>,
+        is_conditional: bool,
+        receipt: &mut Receipt,
+    ) -> Result<Once<'a>, EngineError> {
+        let Some(write) = write else { return Ok(Once::Unkeyed) };
+        // The future is large, and most writes have no key.
+        Box::pin(self.reserve_key(write, rules, timeout, is_conditional, receipt)).await
+    }
+
+    async fn reserve_key<'a>(
         &'a self,
         write: KeyedWrite<'a>,
         (props, guarantees): (&BucketProps, &Guarantees),

@@ -73,14 +73,9 @@ impl Engine {
 
         let keyed =
             guarantees.keyed(name, |hash| hash.put(&request.content, &request.indexes).optional(&request.context));
-        let reservation = match keyed {
-            Some(keyed) => {
-                let is_conditional = request.condition != PutCondition::default() || guarantees.is_conditional();
-                Box::pin(inner.once(keyed, (props, guarantees), request.options.timeout, is_conditional, receipt))
-                    .await?
-            }
-            None => Once::Unkeyed,
-        };
+        let is_conditional = request.condition != PutCondition::default() || guarantees.is_conditional();
+        let reservation =
+            inner.once(keyed, (props, guarantees), request.options.timeout, is_conditional, receipt).await?;
         if reservation.is_repeated() {
             inner.replicate_retry(name, props, request.options).await?;
             let view = if return_view { Some(Box::pin(self.look(name, sink, receipt)).await?) } else { None };

@@ -1,5 +1,7 @@
 //! Writes of plain objects as front ends pass them to the engine, and what a client can demand of any write.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use super::{ReadOptions, WriteOptions};
@@ -29,6 +31,8 @@ pub(crate) struct Guarantees {
     pub(crate) conditions: Conditions,
     /// Whether an update replaces the whole value. Its context, if it has one, must then be current.
     pub(crate) replaces_value: bool,
+    /// The expiry time that a replacement repeats from a read. The replacement is refused if the client has edited it.
+    pub(crate) expires_at: Option<Duration>,
     /// Whether an update without a sink returns an [`UpdatedObject`](super::UpdatedObject).
     pub(crate) returns_object: bool,
 }

@@ -167,15 +167,15 @@ impl WriteMerge<'_> {
             false => LiveCells::default(),
         };
 
-        let age = inner.clock.wall().saturating_sub(Duration::from_micros(write.delta.dot.time.0));
-        let is_past_ttl = inner.age_max_in(&name.bucket).is_some_and(|age_max| age > age_max);
+        let expiry = inner.expiry_in(&name.bucket);
         let (mut outcome, mut next_offsets) = (Outcome::Present, (Vec::new(), Vec::new()));
         let resolve = |seen: LiveCells| {
             let (dot, retention) = (inner.clock.draw()?, inner.key_limits.retention);
             outcome = key_use.map_or_else(Outcome::Skipped, |it| write.outcome(&seen, it, dot.actor, retention));
-            if !matches!(outcome, Outcome::Skipped(_)) {
-                let conflict = write.expiry_conflict(&seen, is_past_ttl && outcome == Outcome::Merged);
-                outcome = conflict.map_or(outcome, Outcome::Skipped);
+            if !matches!(outcome, Outcome::Skipped(_)) && write.expires_renewed(&seen) {
+                outcome = Outcome::Skipped(Unmergeable::Renewed);
+            } else if outcome == Outcome::Merged && write.may_update_expired(&seen, &expiry, inner.clock.wall()) {
+                outcome = Outcome::Skipped(Unmergeable::Expired);
             }
             if is_dry_run {
                 return Ok(None);

@@ -1,6 +1,7 @@
 //! Applies an update to a counter, set, map or HyperLogLog. [`Engine::update_with`] lists the steps in order.
 
 use std::pin::pin;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -85,7 +86,10 @@ impl Engine {
         // Only data types with removes use a context.
         let context = context.filter(|bytes| data_type.has_context() && !bytes.is_empty());
 
-        let mut reservation = update.reserve_idempotency_key(&operation, &context, receipt).await?;
+        let keyed = guarantees.keyed(name, |hash| hash.update(&operation).optional(&context));
+        let is_conditional = update.demand.is_conditional;
+        let mut reservation =
+            self.inner.once(keyed, (update.props, guarantees), options.timeout, is_conditional, receipt).await?;
         if reservation.is_repeated() {
             self.inner.replicate_retry(name, update.props, options).await?;
             return update.answer_retry(sink, receipt).await;
@@ -221,26 +225,6 @@ impl<'a> ValidUpdate<'a> {
         })
     }
 
-    /// Reserves the request's idempotency key, if it has one, or finds that the request was already applied.
-    async fn reserve_idempotency_key(
-        &self,
-        operation: &Operation,
-        context: &Option<Bytes>,
-        receipt: &mut Receipt,
-    ) -> Result<Once<'a>, EngineError> {
-        let Some(keyed) = self.guarantees.keyed(self.name, |hash| hash.update(operation).optional(context)) else {
-            return Ok(Once::Unkeyed);
-        };
-        Box::pin(self.engine.inner.once(
-            keyed,
-            (self.props, self.guarantees),
-            self.options.timeout,
-            self.demand.is_conditional,
-            receipt,
-        ))
-        .await
-    }
-
     /// Answers a request that was already applied. The sink receives the current value.
     async fn answer_retry(
         &self,
@@ -338,6 +322,10 @@ impl<'a> ValidUpdate<'a> {
                 outcome = Written::Unmet(unmet);
                 return Ok(None);
             }
+            if self.guarantees.expires_at.is_some_and(|sent| self.is_edited_end(sent, &operation, context, &seen)) {
+                outcome = Written::Unmet(Unmet::EditedExpiry);
+                return Ok(None);
+            }
             if needs_object && seen.data_type_clock().is_empty() {
                 return self.resolve_on_missing(operation, context);
             }
@@ -355,6 +343,21 @@ impl<'a> ValidUpdate<'a> {
             Box::pin(inner.use_key(reservation, receipt)).await?;
         }
         Ok(outcome)
+    }
+
+    /// Whether the client has changed the expiry time that it read, without assigning that time to the deadline register.
+    #[cold]
+    fn is_edited_end(
+        &self,
+        sent: Duration,
+        operation: &Operation,
+        context: Option<&CausalContext>,
+        seen: &LiveCells,
+    ) -> bool {
+        // Every write moves the end of a TTL, so only a current context shows which end the client has read.
+        let is_known = context.is_some() || self.expiry.map_deadline(seen.all()).is_some();
+        let ends = [self.expiry.end(seen), self.expiry.check_operation(operation).ok().flatten()];
+        is_known && ends.into_iter().flatten().all(|end| end.as_millis() != sent.as_millis())
     }
 
     /// Without a TTL, the register alone shows that a map is alive.

@@ -9,18 +9,13 @@ use crate::journal::{Journal, Marks, Record, build_library};
 use crate::requests::{fetch, set, update};
 use crate::run::{Run, data};
 use crate::scratch;
-use crate::support::{Server, sized, wait_until};
+use crate::support::{Server, sized, stop, wait_until};
 
 const REMOVED: usize = 11_000;
 
 fn members(server: &Server) -> Vec<bytes::Bytes> {
     let Reply::DtFetch(reply) = server.connect().ask(&fetch("sets", "k")) else { panic!("the fetch failed") };
     reply.value.unwrap().set_value
-}
-
-fn stop(mut server: Server) {
-    server.signal("TERM");
-    assert!(server.wait().success());
 }
 
 /// Stops a server during a cleanup, and lets the next one begin again. `None` if the cleanup finished before the stop.

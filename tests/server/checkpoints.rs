@@ -21,7 +21,9 @@ use crate::dumps::{backup, embedded, expect_refusal, restore, succeeded};
 use crate::grpc_client;
 use crate::grpc_client::everything;
 use crate::requests::{counter, fetch, get, put, update};
-use crate::support::{Connection, Env, Server, after_shell, ombak, reserved_address, serve, skip, text, wait_until};
+use crate::support::{
+    Connection, Env, Server, after_shell, ombak, reserved_address, serve, skip, stop, text, wait_until,
+};
 
 /// A directory, and the places of a data directory and of its copy in it.
 fn places() -> (TempDir, PathBuf, PathBuf) {
@@ -43,11 +45,6 @@ fn checkpoint(data: &Path, to: &Path) -> Output {
     let checked = ombak().arg("--data-dir").arg(to).arg("check").output().unwrap();
     assert!(checked.status.success(), "{checked:?}");
     output
-}
-
-fn stop(mut server: Server) {
-    server.signal("TERM");
-    assert!(server.wait().success());
 }
 
 fn shell(dir: &TempDir, script: &str) -> String {

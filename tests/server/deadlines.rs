@@ -208,3 +208,22 @@ fn an_import_goes_by_deadlines_before_ages() {
     let export = server.printed(&["export"]);
     assert!(export.contains(&format!(r#""value":{{"until_register":"{FUTURE}","n_counter":1}}"#)), "{export}");
 }
+
+#[test]
+fn a_replacement_with_an_edited_expiry_time_is_refused() {
+    let server = start();
+    let (client, path, later) = (&mut Client::of(&server), &key("maps", "k"), "3000-01-01T00:00:00.000Z");
+    client.write("POST", path, until(FUTURE));
+    let mut read = client.get(path);
+    for edited in ["1h", later] {
+        read["expires_at"] = edited.into();
+        assert_eq!(client.refused("PUT", path, read.clone()), "422 invalid");
+    }
+    read["value"]["until_register"] = later.into();
+    client.write("PUT", path, read);
+    let mut read = client.get(path);
+    assert_eq!(read["expires_at"], later);
+    read["value"]["until_register"] = FUTURE.into();
+    client.write("PUT", path, read);
+    assert_eq!(client.get(path)["expires_at"], FUTURE_IN_UTC);
+}

@@ -11,6 +11,7 @@ use ombak::message::generated::{MapEntry, RpbIndexReq, RpbPair};
 use ombak::message::{Reply, Request};
 
 use crate::requests::*;
+pub use crate::support::stop;
 use crate::support::{Server, http_get, text, wait_until};
 
 /// A metric, without `ombak_archive_` before its name.
@@ -45,11 +46,6 @@ pub fn history_of(server: &Server) -> String {
 
 pub fn now() -> String {
     humantime::format_rfc3339_micros(SystemTime::now()).to_string()
-}
-
-pub fn stop(mut server: Server) {
-    server.signal("TERM");
-    assert!(server.wait().success());
 }
 
 /// All files below a directory, in order.

@@ -531,3 +531,8 @@ pub fn error_frame(text: &str) -> RawFrame {
     payload.extend_from_slice(&[0x10, 0]);
     (0, payload)
 }
+
+pub fn stop(mut server: Server) {
+    server.signal("TERM");
+    assert!(server.wait().success());
+}

@@ -70,12 +70,11 @@ impl BucketArgs {
 
     /// Connects over Protocol Buffers, and warns if the argument is the name of a bucket type.
     pub(super) async fn connect(&self, args: &ServerArgs, effective: &Effective) -> Result<Client, CliError> {
-        let server = args.server(effective).await?;
-        let mut client = server.connect().await?;
+        let mut client = args.server(effective).await?.connect().await?;
         let Some(name) = BareName::of(&self.bucket) else { return Ok(client) };
-        // Over PBC, asking for a missing type counts as a failed request. With a login, it could be logged as denied.
+        // Over PBC, asking for a missing type counts as a failed request.
         let is_checked = args.host.is_none() && name.check_locally(&effective.config.data_dir).await;
-        if !is_checked && server.entry.login.is_none() {
+        if !is_checked {
             name.check_over_pbc(&mut client).await?;
         }
         Ok(client)

@@ -223,6 +223,10 @@ impl From<Unmet> for Problem {
             Unmet::Condition(failed) => {
                 return Self { condition: Some(failed.index), ..Self::new(Code::PRECONDITION_FAILED, &failed) };
             }
+            Unmet::EditedExpiry => {
+                let detail = "`expires_at` is read-only: omit it, and put the deadline in the register that expire_at_field names";
+                return Self::new(Code::INVALID, detail);
+            }
             Unmet::DottedName(name) => return Self::new(Code::INVALID, name),
             Unmet::Stale => return EngineError::from(ObjectError::Modified).into(),
             Unmet::Changed | Unmet::Missing(_) => "the object has changed or does not exist",

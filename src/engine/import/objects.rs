@@ -197,7 +197,7 @@ mod tests {
             let content = Content { user_metadata: vec![("until".into(), deadline.into())], ..Content::default() };
             let object = RiakObject { siblings: vec![content], ..RiakObject::default() };
             let arrival = Arrival { object, vclock: Default::default(), digest };
-            let verdict = engine.import_object(&name, arrival, false, &mut Receipt::default()).await;
+            let verdict = engine.import_object(&name, arrival, "riak", false, &mut Receipt::default()).await;
             assert_eq!(verdict.unwrap(), Verdict::Copy);
         }
     }

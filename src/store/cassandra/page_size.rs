@@ -1,12 +1,7 @@
 //! The size of pages. The database counts a page in rows, but fails if it has too many bytes or passes too many deletions.
 //! A replica that lacks the rows of a page gets them in one write, which may have 16 MiB.
 
-use std::time::Duration;
-
-use ahash::RandomState;
-use quick_cache::sync::Cache;
-
-use super::database::{Part, Partition, Row};
+use super::database::{Part, Row};
 
 /// The greatest number of rows in a page whose rows may have any size.
 pub(super) const FIRST_ROWS: usize = 256;
@@ -14,9 +9,6 @@ pub(super) const FIRST_ROWS: usize = 256;
 const FEW_ROWS: usize = 4;
 /// The size that a page should not exceed, going by the rows before it.
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
-/// How many heavy partitions are remembered, and for how long.
-const HEAVY_MAX: usize = 10_000;
-const HEAVY_FOR: Duration = Duration::from_secs(600);
 
 /// The number of rows in the next page of a read.
 #[derive(Clone, Copy, Debug)]
@@ -56,25 +48,4 @@ pub(super) fn bytes_of(rows: &[Row]) -> usize {
 /// Whether a page was so large that its partition is heavy.
 pub(super) fn is_too_large(bytes: usize) -> bool {
     bytes > 3 * PAGE_BYTES
-}
-
-/// The partitions in which a page has had too many deletions or bytes. Reads of them begin with a small page.
-pub(super) struct HeavyPartitions {
-    /// When each was found. The keys are hashes of the partitions.
-    found: Cache<u64, Duration>,
-    hasher: RandomState,
-}
-
-impl HeavyPartitions {
-    pub(super) fn new() -> Self {
-        Self { found: Cache::new(HEAVY_MAX), hasher: RandomState::new() }
-    }
-
-    pub(super) fn insert(&self, partition: &Partition, now: Duration) {
-        self.found.insert(self.hasher.hash_one(partition), now);
-    }
-
-    pub(super) fn contains(&self, partition: &Partition, now: Duration) -> bool {
-        self.found.get(&self.hasher.hash_one(partition)).is_some_and(|found| now < found + HEAVY_FOR)
-    }
 }

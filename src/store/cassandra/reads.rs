@@ -430,7 +430,7 @@ impl Reader {
         let partition = rows::partition(name);
         let arrived = self.datacenters.as_ref().map(|datacenters| datacenters.arrived(name));
         let content = SelectedContent::of(selections);
-        let skips_tombstones = || content.paths.is_empty() && self.requests.churn.is_high(&partition);
+        let skips_tombstones = || content.paths.is_empty() && self.requests.hints.has_many_tombstones(&partition);
         let (rows, is_whole) = if last_section == CONTENT && !skips_tombstones() {
             let first = self.first_rows(&partition, effort).await?;
             (first.rows, first.is_whole)

@@ -7,14 +7,14 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::churn::Churn;
 use super::clock::{Clock, later, until};
 use super::counters::Counters;
 use super::database::{
     Consistency, Database, DatabaseError, Mutation, Page, Part, Partition, Query, Replicas, Row, Slice,
 };
 use super::milestones;
-use super::page_size::{self, FIRST_ROWS, HeavyPartitions, PageSize};
+use super::page_size::{self, FIRST_ROWS, PageSize};
+use super::read_hints::ReadHints;
 use crate::domain::dot::Time;
 use crate::support::join::join_all;
 use crate::support::receipt::{Cause, QuorumName, StoreError};
@@ -80,8 +80,7 @@ pub(super) struct Requests {
     of_listings: Semaphore,
     /// A request is not repeated in this time before its deadline.
     last_moment: Duration,
-    heavy: HeavyPartitions,
-    pub(super) churn: Churn,
+    pub(super) hints: ReadHints,
 }
 
 impl Requests {
@@ -98,8 +97,7 @@ impl Requests {
             under_way: Semaphore::new(under_way_max),
             of_listings: Semaphore::new(under_way_max.div_ceil(LISTINGS_SHARE)),
             last_moment,
-            heavy: HeavyPartitions::new(),
-            churn: Churn::new(),
+            hints: ReadHints::new(),
         }
     }
 
@@ -115,7 +113,7 @@ impl Requests {
 
     /// Whether a page of this partition has lately had too many deletions or bytes.
     pub(super) fn is_heavy(&self, partition: &Partition) -> bool {
-        self.heavy.contains(partition, self.clock.passed())
+        self.hints.is_heavy(partition, self.clock.passed())
     }
 
     pub(super) fn time_left(&self, effort: Effort) -> Duration {
@@ -147,7 +145,7 @@ impl Requests {
             let _room = self.room(effort).await?;
             let Err(error) = self.database.write(mutation, effort.consistency, self.time_left(effort)).await else {
                 work::note_written(mutation.changes.len() as u64);
-                self.churn.record(mutation);
+                self.hints.count_deletions(mutation);
                 return Ok(());
             };
             attempts += 1;
@@ -241,7 +239,7 @@ impl Stream {
         let Page { rows, next } = self.page(requests, effort).await?;
         let (table, bytes) = (self.query.partition.table, page_size::bytes_of(&rows));
         if page_size::is_too_large(bytes) {
-            requests.heavy.insert(&self.query.partition, requests.clock.passed());
+            requests.hints.mark_heavy(&self.query.partition, requests.clock.passed());
         }
         self.size.follow(rows.len(), bytes, rows.iter().any(|row| milestones::marks_deletions(table, row)));
         work::note_read(rows.len() as u64);
@@ -269,7 +267,7 @@ impl Stream {
             };
             match error {
                 DatabaseError::TooManyDeletions => {
-                    requests.heavy.insert(&self.query.partition, requests.clock.passed());
+                    requests.hints.mark_heavy(&self.query.partition, requests.clock.passed());
                     if self.size.shorten() {
                         requests.counters.reads_shortened.count();
                         continue;

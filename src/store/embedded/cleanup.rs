@@ -15,9 +15,8 @@ use super::commit::{Commits, Queue};
 use super::objects::copy::{ActiveCopy, CopyIds, has_sweeps};
 use super::objects::header::Header;
 use super::objects::sweep::{StepOutcome, Sweeper};
-use super::row_key::{self, CELLS, QUEUE, RowId, RowKey};
+use super::row_key::{self, CELLS, QUEUE, RowKey};
 use super::row_value;
-use super::tree::batch::Queued;
 use super::tree::changes::ChangedRows;
 use super::tree::layers::{Page, TreeView};
 use super::tree::memtable::SequenceNumber;
@@ -61,22 +60,23 @@ impl Cleanup {
     pub(super) fn begin(commits: &Commits) -> Option<Self> {
         let objects = &commits.tree.garbage().objects;
         let (row, waste) = objects.take_due()?;
-        let cleanup = Self::of(&commits.tree.view(), row.clone(), waste);
+        let cleanup = Self::of(&commits.tree.view(), row.clone(), waste).inspect_err(warn).ok().flatten();
         if cleanup.is_none() {
             objects.reset(&row);
         }
         cleanup
     }
 
-    fn of(view: &TreeView, row: Bytes, waste: Waste) -> Option<Self> {
-        let value = view.get(&row).ok()??;
-        let from = Header::of_row(&value).ok()?.spread_data_type()?;
-        let name = row_value::key_of(row, &value).ok()?;
-        let ids = CopyIds { from, to: from.with_suffix(getrandom::u32().ok()?) };
-        if ids.to == from || has_sweeps(view, ids.to).ok()? {
-            return None;
-        }
-        Some(Self { name, ids, waste, phase: Phase::Count(Counts::default()), after: None })
+    fn of(view: &TreeView, row: Bytes, waste: Waste) -> Result<Option<Self>, StoreError> {
+        let Some(value) = view.get(&row)? else { return Ok(None) };
+        let Some(from) = Header::of_row(&value)?.spread_data_type() else { return Ok(None) };
+        let name = row_value::key_of(row, &value)?;
+        let ids = CopyIds {
+            from,
+            to: from.with_suffix(getrandom::u32().map_err(|error| StoreError::failed(error.to_string()))?),
+        };
+        let is_unused = ids.to != from && !has_sweeps(view, ids.to)?;
+        Ok(is_unused.then_some(Self { name, ids, waste, phase: Phase::Count(Counts::default()), after: None }))
     }
 
     /// Does one step. The memtable must not have been frozen since `view` was taken.
@@ -87,7 +87,7 @@ impl Cleanup {
             Phase::Switch => self.switch(commits, view),
         };
         let outcome = outcome.unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot clean up an object that has many deleted rows");
+            warn(&error);
             self.postpone(commits, u64::MAX)
         });
         if outcome == StepOutcome::Finished && !matches!(self.phase, Phase::Count(_)) {
@@ -133,7 +133,7 @@ impl Cleanup {
             return Ok(self.postpone(commits, counts.live / 2));
         }
         let object = row_key::parse_name(self.name.whole.as_ref().unwrap_or(&self.name.row))?;
-        let (key, value) = self.sweep_of(self.ids.to);
+        let (key, value) = row_value::queued_sweep(self.ids.to, &Path::root(), &self.name);
         let mut queue = commits.queue();
         let written_at = commits.write_unlogged(&queue, ChangedRows::from([(key, Some(value))]));
         queue.copy = Some(ActiveCopy { object, ids: self.ids, written_at });
@@ -183,7 +183,7 @@ impl Cleanup {
         if has_all_rows && header.try_pack(&first_page.rows, commits.limits)? {
             rows.extend(first_page.rows.into_iter().map(|(key, _)| (key, None)));
         }
-        let (key, value) = self.sweep_of(self.ids.from);
+        let (key, value) = row_value::queued_sweep(self.ids.from, &Path::root(), &self.name);
         queue.sweeps.push_back((key.clone(), value.clone()));
         rows.extend([(key, Some(value)), (self.name.row.clone(), Some(header.encode(&self.name)))]);
         queue.swept_at = commits.write_unlogged(&queue, rows);
@@ -202,11 +202,8 @@ impl Cleanup {
         let header = row.as_ref().map(Header::of_row).transpose()?;
         Ok(header.filter(|header| header.spread_data_type() == Some(self.ids.from)))
     }
+}
 
-    /// The row that queues a sweep of a whole data type.
-    fn sweep_of(&self, id: RowId) -> Queued {
-        let key = row_key::queue(id, &Path::root());
-        let value = row_value::encode_queue(&key, &self.name);
-        (key.row, value)
-    }
+fn warn(error: &StoreError) {
+    tracing::warn!(%error, "cannot clean up an object that has many deleted rows");
 }

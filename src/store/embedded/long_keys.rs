@@ -34,9 +34,14 @@ impl LongKeys {
     pub(super) fn update(&self, tree: &Tree) {
         let stored_bytes = tree.stored().pinned_index_bytes();
         self.stored_bytes.store(stored_bytes, Ordering::Relaxed);
-        // Release 0.4.0 or a server with more memory can have accepted so many.
+        // `check` prevents this state, so the tables were written by release 0.4.0 or by a server with more memory.
         let is_oversized = stored_bytes > self.index_bytes_max.saturating_mul(OVERSHOOT_TIMES_MAX);
-        tree.tables().has_oversized_indexes.store(is_oversized, Ordering::Relaxed);
+        if !tree.tables().has_oversized_indexes.swap(is_oversized, Ordering::Relaxed) && is_oversized {
+            tracing::warn!(
+                index_bytes = stored_bytes,
+                "long names take too much memory, which slows down compactions: delete them, or raise store_memory_bytes_max"
+            );
+        }
     }
 
     pub(super) fn used_bytes(&self, tree: &Tree) -> u64 {

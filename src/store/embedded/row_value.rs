@@ -8,10 +8,11 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes};
 
 use super::row_key;
-use super::row_key::{CellRow, RowKey};
+use super::row_key::{CellRow, RowId, RowKey};
 use super::tree::pieces;
 use super::tree::view::View;
 use crate::domain::cell::Cell;
+use crate::domain::cell::Path;
 use crate::domain::dot::{Dot, Time};
 use crate::domain::idempotency::UsedKey;
 use crate::store::encoding::payload::{decode_payload, encode_payload, payload_bytes};
@@ -194,8 +195,15 @@ pub(super) fn decode_used_key(row: &[u8], value: &[u8]) -> Result<UsedKey, Store
     }
 }
 
+/// The key and value of the row that queues a sweep of a path.
+pub(super) fn queued_sweep(data_type: RowId, path: &Path, name: &RowKey) -> (Bytes, Bytes) {
+    let key = row_key::queue(data_type, path);
+    let value = encode_queue(&key, name);
+    (key.row, value)
+}
+
 /// The value of a row in the sweep's queue: the key of the object's header, which counts the floors.
-pub(super) fn encode_queue(key: &RowKey, name: &RowKey) -> Bytes {
+fn encode_queue(key: &RowKey, name: &RowKey) -> Bytes {
     #[expect(clippy::expect_used, reason = "longer keys are cut")]
     let length = u32::try_from(name.row.len()).expect("a row key has a length of four bytes");
     let mut out = begin(Some(key), name.row.len());

@@ -348,7 +348,7 @@ fn an_expired_write_does_not_change_a_new_object() {
     fork.restart_winner(&[("OMBAK_EXPIRE_AFTER_MS_DEFAULT", "3s")]);
     wait_until("the map has expired", || Client::of(&fork.winner).text("GET", &key("maps", "k"), "").0 == 404);
     add(&fork.winner, "k", None, 1);
-    fork.expect_skip("outlived its TTL");
+    fork.expect_skip("may have expired");
 }
 
 #[test]
@@ -432,4 +432,29 @@ fn the_declared_types_of_a_second_database_are_compared() {
     assert!(listed.contains("defined differently"), "{listed}");
     assert_eq!(primary.printed(&["keys", "odd/b"]), "");
     ignore_warnings([primary, second]);
+}
+
+#[test]
+fn a_merge_keeps_deadlines_and_does_not_revive_an_expired_map() {
+    let until =
+        |year: u32| json!({ "update": { "until_register": format!("{year}-01-01T00:00:00Z"), "n_counter": 1 } });
+    let fork = Fork::after(&[], |server| {
+        let props = r#"{"props":{"expire_at_field":"until_register","changes_retention_ms":3600000}}"#;
+        server.printed(&["props", "set", "maps/b", props]);
+        ["alive", "expired", "recreated"].into_iter().for_each(|name| post(server, name, None, until(2999)));
+    });
+    let Fork { winner, loser, .. } = &fork;
+    post(loser, "new", None, until(2999));
+    ["alive", "expired", "recreated", "new"].into_iter().for_each(|name| add(loser, name, None, 10));
+    ["expired", "recreated"].into_iter().for_each(|name| post(winner, name, None, until(2020)));
+    wait_until("the maps are removed", || winner.metric("ombak_objects_expired_total") == 2.0);
+    post(winner, "recreated", None, until(2999));
+    fork.resolve();
+    for options in [&["--dry-run"][..], &[]] {
+        let listed = text(&fork.merge(options).stdout);
+        let skipped = listed.lines().filter_map(|line| line.strip_prefix("skip\tmaps/b\t")?.split('\t').next());
+        assert_eq!(Vec::from_iter(skipped), ["expired", "recreated"], "{listed}");
+    }
+    assert_eq!(["alive", "new", "recreated"].map(|name| value(winner, name)["n_counter"].take()), [11, 11, 1]);
+    assert_eq!(Client::of(winner).text("GET", &key("maps", "expired"), "").0, 404);
 }

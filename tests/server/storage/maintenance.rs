@@ -7,7 +7,7 @@ use ombak::message::generated::RpbGetReq;
 use ombak::message::{Reply, Request};
 
 use crate::requests::{delete, get, put};
-use crate::support::{Connection, Server, http_get, ombak, text, wait_until};
+use crate::support::{Connection, Server, http_get, ombak, stop, text, wait_until};
 
 const KEYS: u64 = 300;
 
@@ -46,11 +46,6 @@ fn read_all(connection: &mut Connection) -> Vec<Result<bool, String>> {
         reply => panic!("{reply:?}"),
     };
     (0..KEYS).map(read).collect()
-}
-
-fn stop(mut server: Server) {
-    server.signal("TERM");
-    assert!(server.wait().success());
 }
 
 /// The path of the largest table in a data directory, and its size.

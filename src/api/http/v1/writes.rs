@@ -1,5 +1,7 @@
 //! Turns the JSON of a put, an update or a delete into a call of the engine, for single requests and for batches.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use super::call::{Shared, require, text};
@@ -12,6 +14,7 @@ use crate::domain::content::Content;
 use crate::domain::context::ObjectIdentity;
 use crate::domain::datatype::condition::Conditions;
 use crate::domain::datatype::{DataType, Operation};
+use crate::domain::deadline;
 use crate::domain::key::ObjectName;
 use crate::domain::object::PutCondition;
 use crate::domain::part::{PartContext, is_part_context};
@@ -95,10 +98,11 @@ impl Write {
                 }
             }
             Self::Update(bucket, data_type) | Self::Replace(bucket, data_type) => {
+                let mut expires_at = None;
                 let (update, conditions) = decode_aside(body.len(), || {
                     check_elements(body, engine.update_elements_max()).map_err(EngineError::from)?;
                     if replaces_value {
-                        read_replacement(&parser, body)
+                        read_replacement(&parser, body, &mut expires_at)
                     } else {
                         read_update(&parser, data_type, name, body)
                     }
@@ -106,8 +110,13 @@ impl Write {
                 if !conditions.is_empty() {
                     require(access, READ, name)?;
                 }
-                let guarantees =
-                    &Guarantees { conditions, replaces_value, checks_dotted_names: true, ..guarantees.clone() };
+                let guarantees = &Guarantees {
+                    conditions,
+                    replaces_value,
+                    expires_at,
+                    checks_dotted_names: true,
+                    ..guarantees.clone()
+                };
                 match engine.update_with(name, &bucket, update, guarantees, None, receipt).await? {
                     UpdateOutcome::AppliedAndOpened(object) => return Ok(Some(object)),
                     outcome => outcome.into_result().map(drop),
@@ -159,20 +168,25 @@ fn read_update(
     Ok((Update { operation, context, options: WriteOptions::default() }, conditions))
 }
 
-fn read_replacement(parser: &Parser, body: &[u8]) -> Result<(Update, Conditions), Problem> {
+fn read_replacement(
+    parser: &Parser,
+    body: &[u8],
+    expires_at: &mut Option<Duration>,
+) -> Result<(Update, Conditions), Problem> {
     let (mut body, context) = parser.body(text(body)?)?;
     let conditions = condition::take(&mut body, DataType::Map)?;
     let value = take_member(&mut body, "value").filter(|value| Object::of(value).is_some());
     let value = value.ok_or_else(|| Problem::new(Code::WRONG_TYPE, MAP_REQUIRED))?;
     let is_from_read = context.is_some() || Object::of(&body).is_some_and(|body| body.get("type").is_some());
+    if let Some(sent) = take_member(&mut body, "expires_at") {
+        let time = sent.as_binary().and_then(|text| deadline::parse(text).ok()?).filter(|_| is_from_read);
+        *expires_at = Some(time.ok_or(Unmet::EditedExpiry)?);
+    }
     shape::members(&body, |name, member| match name {
         b"type" if member.as_binary().is_none_or(|name| name != "map") => Err("must be \"map\"".into()),
         b"etag" if context.is_none() => Err("is not checked: also send `context`, or send the tag in If-Match".into()),
-        b"expires_at" if !is_from_read => {
-            Err("is read-only: put the deadline in the register that expire_at_field names".into())
-        }
         // Reads return these members next to the value.
-        b"type" | b"siblings" | b"key" | b"etag" | b"expires_at" => Ok(()),
+        b"type" | b"siblings" | b"key" | b"etag" => Ok(()),
         _ => {
             Err("is unknown or repeated: to replace a map, send `value`, and optionally `context` and `require`".into())
         }

@@ -77,8 +77,8 @@ impl Merge<'_> {
             writer.compare_initial_record(name, value).await?;
         }
         let discarded = log.discarded(tree, own, node).await?;
-        writer.discard(discarded.as_ref()).await?;
-        let mut earlier = Vec::from_iter(discarded);
+        writer.discard(discarded.as_deref()).await?;
+        let mut earlier = Vec::from_iter(discarded.and_then(|mut legs| legs.pop()));
         for round in rounds(&log.leg) {
             upload_backlog(server).await?;
             let (concurrent, is_complete) = concurrent_log(storage, tree, own, node).await?;

@@ -78,17 +78,33 @@ impl StrandedLog {
         Ok(Some(Self { is_complete: leg.end().position >= end && !node.has_unarchived_primary(), leg, settings }))
     }
 
-    /// The preceding writes that `own` has not inherited: they were merged, dismissed or rolled back. Returns `None` if
-    /// the archive no longer has them all.
-    pub(super) async fn discarded(&self, tree: &Tree, own: &Node, node: &Node) -> Result<Option<Leg>, ArchiveError> {
-        let (history, cut) = (&self.leg.history, self.leg.from.position);
-        let branch = tree.ancestry(own).filter_map(|it| it.record.parent).find(|branch| branch.history == node.id);
-        let inherited = match branch {
-            Some(branch) => branch.point.position,
-            None => empty_start(history, tree, own, node).await?.map_or(0, |(position, _)| position),
-        };
-        let leg = leg_between(history, inherited.max(log_start(node)), cut).await?;
-        Ok((leg.end().position >= cut).then_some(leg))
+    /// The preceding writes of `node` and its ancestors that `own` has not inherited, oldest first. They were merged,
+    /// dismissed or rolled back. Returns `None` if the archive no longer has them all.
+    pub(super) async fn discarded(
+        &self,
+        tree: &Tree,
+        own: &Node,
+        node: &Node,
+    ) -> Result<Option<Vec<Leg>>, ArchiveError> {
+        let (mut legs, mut until) = (Vec::new(), self.leg.from.position);
+        for node in tree.ancestry(node).take_while(|it| it.id != own.id).collect::<Vec<_>>() {
+            let history = self.leg.history.sibling(node.id);
+            let branch = tree.ancestry(own).filter_map(|it| it.record.parent).find(|branch| branch.history == node.id);
+            let inherited = match branch {
+                Some(branch) => branch.point.position,
+                None => empty_start(&history, tree, own, node).await?.map_or(0, |(position, _)| position),
+            };
+            let leg = leg_between(&history, inherited.max(log_start(node)), until).await?;
+            if leg.end().position < until {
+                return Ok(None);
+            }
+            legs.insert(0, leg);
+            match node.record.parent {
+                Some(parent) if branch.is_none() => until = parent.point.position,
+                _ => break,
+            }
+        }
+        Ok(Some(legs))
     }
 
     /// Ends the reports about these writes. The primary must have archived them in its own history.

@@ -84,16 +84,18 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Records offsets for writes that were dismissed or rolled back. `leg` is `None` if the archive lacks them.
-    pub(super) async fn discard(&mut self, leg: Option<&Leg>) -> Result<(), ArchiveError> {
-        self.lacks_offsets = leg.is_none();
-        let Some(mut writes) = leg.map(Leg::writes) else { return Ok(()) };
-        while let Some((position, _, entry)) = writes.next().await? {
-            let (LogEntry::Delta(name, delta) | LogEntry::Keyed(_, name, delta)) = entry else { continue };
-            let (key, exclusion) = (UsedKey::of_dot(delta.dot), Some(Unmergeable::Discarded));
-            let write = StrandedWrite { history: self.history, position, key, delta, exclusion };
-            if write.may_use_offsets() && name.bucket.bucket_type != LEDGER_TYPE {
-                self.apply(&name, &name, &write, KeyUse::Unknown).await?;
+    /// Records offsets for writes that were dismissed or rolled back. `legs` is `None` if the archive lacks them.
+    pub(super) async fn discard(&mut self, legs: Option<&[Leg]>) -> Result<(), ArchiveError> {
+        self.lacks_offsets = legs.is_none();
+        for leg in legs.unwrap_or_default() {
+            let mut writes = leg.writes();
+            while let Some((position, _, entry)) = writes.next().await? {
+                let (LogEntry::Delta(name, delta) | LogEntry::Keyed(_, name, delta)) = entry else { continue };
+                let (key, exclusion) = (UsedKey::of_dot(delta.dot), Some(Unmergeable::Discarded));
+                let write = StrandedWrite { history: leg.history.id, position, key, delta, exclusion };
+                if write.may_use_offsets() && name.bucket.bucket_type != LEDGER_TYPE {
+                    self.apply(&name, &name, &write, KeyUse::Unknown).await?;
+                }
             }
         }
         Ok(())
@@ -215,8 +217,13 @@ impl<'a> Writer<'a> {
     }
 
     async fn note(&mut self, outcome: Outcome, [bucket, key]: [String; 2]) {
+        // A dry run has not applied the earlier write that would create the object.
+        let merge_line = self.is_dry_run.then(|| format!("merge\t{bucket}\t{key}"));
+        let would_exist =
+            merge_line.as_ref().is_some_and(|line| self.listed.contains(&self.listed.hasher().hash_one(line)));
         let (count, line) = match outcome {
-            Outcome::Merged => (&mut self.summary.merged, self.is_dry_run.then(|| format!("merge\t{bucket}\t{key}"))),
+            Outcome::Merged => (&mut self.summary.merged, merge_line),
+            Outcome::Skipped(Unmergeable::Expired) if would_exist => (&mut self.summary.merged, None),
             Outcome::Present => (&mut self.summary.present, None),
             Outcome::Skipped(reason) if !reason.is_reported() => return,
             Outcome::Skipped(reason) => (&mut self.summary.skipped, Some(format!("skip\t{bucket}\t{key}\t{reason}"))),

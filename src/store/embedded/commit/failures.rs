@@ -6,6 +6,9 @@ use crate::store::embedded::tree::MemoryUse;
 use crate::support::receipt::watermark::Watermark;
 use crate::support::receipt::{FailureKind, StoreError};
 
+/// Operators filter their logs by this target.
+const LOG_TARGET: &str = "ombak::store::embedded::commit";
+
 impl Commits {
     /// The reason why the store takes no writes.
     pub(crate) fn failure(&self) -> Option<StoreError> {
@@ -50,7 +53,7 @@ impl Commits {
         drop(queue);
         self.wake_flusher.notify_one();
         if is_first {
-            tracing::error!(error = %refusal, "the disk is full; the store is read-only until space is freed");
+            tracing::error!(target: LOG_TARGET, error = %refusal, "the disk is full; the store is read-only until space is freed");
         }
     }
 
@@ -69,7 +72,7 @@ impl Commits {
             self.budget.reopen();
             drop(queue);
             self.records_version.send_modify(|_| {});
-            tracing::info!("disk space is available again; the store is accepting writes");
+            tracing::info!(target: LOG_TARGET, "disk space is available again; the store is accepting writes");
         }
     }
 
@@ -102,7 +105,7 @@ impl Commits {
         self.wake_flusher.notify_one();
         // This comes last. If the log line cannot be written, everybody has been woken already.
         if is_first {
-            tracing::error!(error = %reason, "a write failed; the store is read-only until it is restarted");
+            tracing::error!(target: LOG_TARGET, error = %reason, "a write failed; the store is read-only until it is restarted");
         }
     }
 }

@@ -22,8 +22,8 @@ pub(super) struct CellRows {
     source: Source,
     /// The next row of the source, if it was read already.
     ahead: Option<(Bytes, Bytes)>,
-    /// The rows before it, with their whole keys and without the versions of their values.
-    /// The number is the index of the next one.
+    /// Buffered rows that precede `ahead`, and the index of the next one to return. They have whole keys, and values
+    /// without the version byte.
     opened: Option<Box<(Bulk, usize)>>,
     pub(super) gate: Gate,
 }

@@ -379,7 +379,10 @@ impl<'a> ObjectChange<'a> {
             }
             _ => match self.rows_ended(data_type, path, (!ends_all).then_some(context))? {
                 Some(rows) => rows.into_iter().try_for_each(|row| self.batch.write_unread(row, None))?,
-                None if ends_all || self.put_floors(data_type, path, context)? => self.queue_sweep(data_type, path),
+                None if ends_all || self.put_floors(data_type, path, context)? => {
+                    let (key, value) = row_value::queued_sweep(data_type, path, &self.name);
+                    self.batch.queue(key, value);
+                }
                 None => {}
             },
         }
@@ -437,14 +440,6 @@ impl<'a> ObjectChange<'a> {
             self.batch.put(row.row, value);
         }
         Ok(raised)
-    }
-
-    /// Queues a sweep of a path. The row in the queue has the key of the object's header, since the header counts the
-    /// floors.
-    fn queue_sweep(&mut self, data_type: RowId, path: &Path) {
-        let row = row_key::queue(data_type, path);
-        let value = row_value::encode_queue(&row, &self.name);
-        self.batch.queue(row.row, value);
     }
 }
 

@@ -260,7 +260,7 @@ fn a_cleanup_deletes_its_copy_when_the_disk_fills_up() {
 async fn a_stalled_reader_keeps_its_members_during_a_cleanup() {
     let mut map = due_for_cleanup();
     let old_id = map.header().data_type;
-    let mut pages = read::opened(&map.bench.tree.view(), map.header(), Path::root(), None).unwrap().pages;
+    let mut pages = read::opened(&map.bench.tree.view(), map.header(), (Path::root(), None), None).unwrap().pages;
     let mut count = pages.next().await.unwrap().len();
     map.update(0, Removal::Oldest(300), 50);
     map.compact();

@@ -75,7 +75,7 @@ fn map_operation(random: &mut Rng, depth: u8) -> MapOperation {
 }
 
 async fn fetch(bench: &Bench) -> (Value, CausalContext) {
-    let opened = read::open(&bench.tree.view(), &object("k"), (Path::root(), None), usize::MAX);
+    let opened = read::open(&bench.tree.view(), &object("k"), (Path::root(), None), None, usize::MAX);
     let (mut pages, mut builder) = (opened.unwrap().unwrap().pages, ValueBuilder::new(DataType::Map));
     let mut folder = Folder::<dyn ValueSink + Send>::new(DataType::Map, &mut builder);
     while pages.fold(&mut folder).await.unwrap().unwrap() {}

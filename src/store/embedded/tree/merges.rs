@@ -25,9 +25,9 @@ use crate::support::sorting::DynSort;
 /// The size at which a merge begins a new table, in bytes. The sizes of the levels follow from it, and unit tests reach
 /// several levels with little data.
 const TABLE_SIZE_BYTES: u64 = if cfg!(test) { 64 * 1024 } else { 64 * 1024 * 1024 };
-// While the indexes are oversized, a merge writes smaller tables, within these limits.
-const SMALL_TABLE_BYTES_MIN: u64 = TABLE_SIZE_BYTES / 256;
-const SMALL_TABLES_MAX: u64 = 4096;
+/// The table size while the indexes are oversized. A compressed block with the longest key takes at least 100 bytes, so
+/// the index of such a table stays below about 40 MiB.
+const SMALL_TABLE_BYTES: u64 = TABLE_SIZE_BYTES / 128;
 /// The number of new runs at which they are merged. Older tables are written again in the same merge. So with a larger
 /// number, merges write less, but a look-up reads the filter of each run.
 pub(crate) const NEW_RUNS_MERGED: usize = 12;
@@ -89,7 +89,7 @@ impl Tables {
         // The crate needs several times the memory of a table's index to write it. Long keys can compress so well that all of
         // them would fit into one table of the usual size.
         let table_bytes = match self.has_oversized_indexes.load(Ordering::Relaxed) {
-            true => (set.size_bytes() / SMALL_TABLES_MAX).clamp(SMALL_TABLE_BYTES_MIN, TABLE_SIZE_BYTES),
+            true => SMALL_TABLE_BYTES,
             false => TABLE_SIZE_BYTES,
         };
         self.tree.major_compact(table_bytes, ALL_OLD_VERSIONS)

@@ -251,3 +251,22 @@ async fn keys_without_journal_entries_are_copied_once_after_an_upgrade() {
     network.repair();
     assert_eq!(west.get(&Counters.key("k")).await.body["value"]["writes_counter"], 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_with_many_tombstones_keeps_concurrent_adds_and_removes() {
+    let (network, east, west) = two(&[Maps], true, false).await;
+    update(&east, "queue", json!({"jobs_set": {"add": ["done", "retried"]}, "n_counter": 1})).await;
+    // After this many removals, west reads single cells instead of the start of the partition.
+    update(&west, "queue", json!({"jobs_set": members(2000), "n_counter": 10})).await;
+    update(&west, "queue", json!({"jobs_set": {"remove": members(2000)["add"]}})).await;
+    sleep(MINUTE).await;
+    network.partition();
+    update(&east, "queue", json!({"jobs_set": {"add": "retried"}, "n_counter": 100})).await;
+    update(&west, "queue", json!({"jobs_set": {"remove": ["done", "retried"]}, "n_counter": 1000})).await;
+    network.heal(Hints::LOST);
+    sleep(MINUTE).await;
+    for server in [east, west] {
+        let value = server.get(&Maps.key("queue")).await.body["value"].take();
+        assert_eq!(value, json!({"jobs_set": ["retried"], "n_counter": 1111}));
+    }
+}
