@@ -3,12 +3,14 @@
 mod generation;
 mod record;
 mod riak_contexts;
+mod source;
 
 use super::selection::LiveCells;
 
 pub(crate) use self::generation::{Generation, pieces};
 pub(crate) use self::record::{Arrival, Last, Record, put_bytes, take_bytes};
 pub(crate) use self::riak_contexts::Held;
+pub(crate) use self::source::Source;
 
 /// What the store has of an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

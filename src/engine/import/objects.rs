@@ -143,7 +143,7 @@ impl Engine {
     pub(crate) async fn import_absence(
         &self,
         name: &ObjectName,
-        source: Option<&str>,
+        source: Option<&imported::Source>,
         receipt: &mut Receipt,
     ) -> Result<Verdict, EngineError> {
         let (inner, props) = (&self.inner, self.plain_props(&name.bucket)?);
@@ -158,7 +158,9 @@ impl Engine {
         };
         inner.update(name, Selection::values(), demand, receipt, keep).await?;
         let verdict = imported::verdict_on_absence(Here::of(&seen), object::exists(&seen), record.as_ref());
-        let is_from = |source| record.as_ref().is_some_and(|it| it.last == Last::Removed || it.is_from(source));
+        let is_from = |source: &imported::Source| {
+            record.as_ref().is_some_and(|it| it.last == Last::Removed || source.is_origin_of(it))
+        };
         if matches!(verdict, Verdict::Remove | Verdict::Conflict(_)) && !source.is_none_or(is_from) {
             return Ok(Verdict::OtherSource);
         }

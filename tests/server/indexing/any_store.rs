@@ -91,7 +91,7 @@ pub fn check_consistent_rounds(servers: &[&Server], clients: usize, rounds: usiz
 
 /// A metric of the first index, without `ombak_search_` before its name.
 pub fn metric(server: &Server, name: &str) -> f64 {
-    let status: Json = serde_json::from_str(&server.printed(&["status", "--json"])).unwrap();
+    let status: Json = serde_json::from_slice(&server.ombak(&["status", "--json"]).stdout).unwrap();
     status["metrics"][format!("ombak_search_{name}")][0]["value"].as_f64().unwrap()
 }
 

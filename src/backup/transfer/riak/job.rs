@@ -11,6 +11,7 @@ use tokio::sync::mpsc;
 use super::pace::Pace;
 use super::plan::{Event, Mode, Plan, Tally};
 use crate::domain::dot::Time;
+use crate::domain::imported::Source;
 use crate::domain::printable;
 use crate::domain::props::BucketProps;
 use crate::engine::{Engine, EngineOptions};
@@ -39,6 +40,8 @@ pub(super) struct Job {
     /// The number of keys to read in this pass, once it is known.
     pub(super) total: AtomicU64,
     pub(super) pace: Pace,
+    /// If this is set, a pass removes only objects from this source.
+    pub(super) removable: Option<Source>,
     tally: Mutex<Tally>,
 }
 
@@ -55,7 +58,9 @@ pub(super) struct Type {
 impl Job {
     pub(super) fn new(plan: Plan, target: Target, events: mpsc::Sender<Event>) -> Self {
         let (listed, total, tally) = Default::default();
-        Self { pace: Pace::new(plan.rate), plan, target, events, listed, total, tally }
+        let is_limited = matches!(plan.mode, Mode::Follow { .. }) && !plan.is_same_source;
+        let removable = is_limited.then(|| Source::at(&plan.access.address));
+        Self { pace: Pace::new(plan.rate), removable, plan, target, events, listed, total, tally }
     }
 
     /// The engine, if the import writes to it.

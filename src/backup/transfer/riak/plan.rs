@@ -33,11 +33,6 @@ pub(crate) struct Plan {
 pub(crate) const LISTINGS_DEFAULT: u8 = 3;
 
 impl Plan {
-    /// The source whose objects a pass may remove. `None` stands for any source.
-    pub(super) fn removable_source(&self) -> Option<&str> {
-        (!self.is_same_source).then_some(self.access.address.as_str())
-    }
-
     pub(super) fn listings(&self) -> u8 {
         self.listings.unwrap_or(LISTINGS_DEFAULT).clamp(1, LISTINGS_MAX)
     }

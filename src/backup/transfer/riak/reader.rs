@@ -31,6 +31,8 @@ const GETS_MAX: usize = 64;
 const NAMES_BYTES_MAX: usize = 16 * 1024;
 /// Objects of so many bytes are written side by side.
 const OBJECTS_BYTES_MAX: usize = 1024 * 1024;
+/// The limit on the names that one reader postpones to the end of a pass.
+const POSTPONED_BYTES_MAX: usize = 1024 * 1024;
 /// The memory that one byte of an answer takes until its object is written. Riak compresses sets and maps, and each of
 /// their members becomes a cell.
 const PLAIN_WEIGHT: usize = 4;
@@ -58,15 +60,23 @@ pub(super) async fn read_all(job: &Arc<Job>, link: &Link, types: Types, keys: &S
     let stop = CancellationToken::new();
     let _stops_readers = stop.clone().drop_guard();
     let readers = (0..job.plan.readers.get()).map(|_| {
-        let mut reader = Reader { shared: shared.clone(), link: link.another(), receipt: Receipt::until_synced() };
+        let mut reader = Reader {
+            shared: shared.clone(),
+            link: link.another(),
+            receipt: Receipt::until_synced(),
+            postponed: Vec::new(),
+            postponed_bytes: 0,
+        };
         let stop = stop.clone();
         task::spawn("an import reader", async move {
-            reader.run(&stop).await.inspect_err(|_| stop.cancel()).map(|()| reader.receipt)
+            reader.run(&stop).await.inspect_err(|_| stop.cancel()).map(|()| reader)
         })
     });
     let mut receipt = Receipt::until_synced();
     for ended in join_all(readers.collect::<Vec<_>>()).await {
-        receipt.absorb(ended.map_err(|_| Panicked)??);
+        let mut reader = ended.map_err(|_| Panicked)??;
+        reader.take_postponed().await?;
+        receipt.absorb(reader.receipt);
     }
     Ok(receipt)
 }
@@ -81,6 +91,9 @@ struct Reader {
     shared: Arc<Shared>,
     link: Link,
     receipt: Receipt,
+    /// Absent objects that seem to come from another source. Later objects of the pass may show otherwise.
+    postponed: Vec<ObjectName>,
+    postponed_bytes: usize,
 }
 
 /// What became of a key, and what is wrong with it.
@@ -107,6 +120,14 @@ impl Reader {
         Ok(())
     }
 
+    async fn take_postponed(&mut self) -> Result<(), Stop> {
+        self.postponed_bytes = POSTPONED_BYTES_MAX;
+        for names in std::mem::take(&mut self.postponed).chunks(GETS_MAX) {
+            self.take_all(names.iter().map(|name| (name.clone(), Ok(RpbGetResp::default()))).collect()).await?;
+        }
+        Ok(())
+    }
+
     async fn take_all(&mut self, answers: Vec<(ObjectName, Answer<RpbGetResp>)>) -> Result<(), Stop> {
         let (shared, job) = (&*self.shared, &self.shared.job);
         let taken = answers.into_iter().map(|(name, answer)| async move {
@@ -122,6 +143,11 @@ impl Reader {
         for (outcome, name, receipt) in join_all(taken).await {
             self.receipt.absorb(receipt);
             let (fate, problem) = outcome.unwrap_or_else(|error| (Fate::Failed, Some(error.with_setting())));
+            if fate == Fate::OtherSource && self.postponed_bytes < POSTPONED_BYTES_MAX {
+                self.postponed_bytes += size_of::<ObjectName>() + name.bucket.bucket.len() + name.key.len();
+                self.postponed.push(name);
+                continue;
+            }
             *job.tally().fates.entry(fate).or_default() += 1;
             if let Some(problem) = problem {
                 job.problem(&object_text(&name), &problem).await;
@@ -195,7 +221,8 @@ impl Shared {
             Ok(arrival) => arrival,
             Err(reason) => return Ok((Fate::Failed, Some(reason))),
         };
-        if let Some(Arrival { object, .. }) = &mut arrival {
+        if let Some(Arrival { object, vclock, .. }) = &mut arrival {
+            job.removable.iter().for_each(|source| source.note_writers(vclock));
             let here = engine.and_then(|engine| engine.buckets().props(&name.bucket));
             if job.plan.mode == Mode::DryRun {
                 let mut tally = job.tally();
@@ -229,7 +256,7 @@ impl Shared {
             (None, Some(_)) => return Ok((Fate::Readable, damage)),
             _ if has_expired => return Ok((Fate::Expired, None)),
             (Some(engine), None) if job.is_following() => {
-                match engine.import_absence(name, job.plan.removable_source(), receipt).await? {
+                match engine.import_absence(name, job.removable.as_ref(), receipt).await? {
                     Verdict::Unchanged => return Ok((Fate::Absent, None)),
                     verdict => verdict,
                 }
