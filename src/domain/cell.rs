@@ -136,7 +136,8 @@ impl CellKey {
     #[inline(always)]
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         let last_kind = |key: &Self| key.path.fields().last().map(|field| field.kind);
-        self.element == other.element && last_kind(self) == last_kind(other) && self.path == other.path
+        self.element == other.element
+            && (self.path.is_clone_of(&other.path) || (last_kind(self) == last_kind(other) && self.path == other.path))
     }
 
     /// Whether this is the presence of the root. An object has data type content exactly while it has such a cell.

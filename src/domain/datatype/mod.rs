@@ -7,6 +7,7 @@ pub(crate) mod condition;
 pub(crate) mod dotted;
 pub mod limits;
 pub(crate) mod overwrite;
+mod paths;
 mod puts;
 pub mod update;
 pub mod value;
@@ -124,14 +125,21 @@ pub enum FieldOperation {
 impl FieldUpdate {
     /// The field that is updated.
     pub fn field(&self) -> FieldName {
-        let kind = match self.operation {
+        FieldName { name: self.name.clone(), kind: self.kind() }
+    }
+
+    fn path_in(&self, map: &Path) -> Path {
+        paths::child(map, &self.name, self.kind())
+    }
+
+    fn kind(&self) -> FieldKind {
+        match self.operation {
             FieldOperation::Counter(_) => FieldKind::Counter,
             FieldOperation::Set(_) => FieldKind::Set,
             FieldOperation::Register(_) => FieldKind::Register,
             FieldOperation::Flag(_) => FieldKind::Flag,
             FieldOperation::Map(_) => FieldKind::Map,
-        };
-        FieldName { name: self.name.clone(), kind }
+        }
     }
 }
 
@@ -263,7 +271,7 @@ impl Plan {
             self.see(path.child(field.clone()), Element::Counter);
         }
         for update in &operation.updates {
-            let path = || path.child(update.field());
+            let path = || update.path_in(path);
             match &update.operation {
                 FieldOperation::Counter(_) => self.see(path(), Element::Counter),
                 FieldOperation::Set(operation) if operation.removes.is_empty() => {}

@@ -71,7 +71,7 @@ pub(crate) fn resolve_with(
     let mut update = Update { request, ignores_absent, seen: seen.borrow(), puts, floors: Floors::default() };
     let root = Path::root();
     match operation.borrow() {
-        Operation::Counter(amount) => update.increment(&root, *amount)?,
+        Operation::Counter(amount) => update.increment(root, *amount)?,
         Operation::Set(operation) => update.set(&root, operation)?,
         Operation::GSet(adds) => update.add(&root, adds),
         Operation::Hll(elements) => update.add_to_estimate(elements),
@@ -95,21 +95,21 @@ struct Update<'a> {
 impl Update<'_> {
     fn map(&mut self, path: &Path, operation: &MapOperation) -> Result<(), UpdateError> {
         for field in &operation.adds {
-            self.add_field(&path.child(field.clone()), field.kind)?;
+            self.add_field(path.child(field.clone()), field.kind)?;
         }
         for field in &operation.removes {
             self.remove_field(path, field)?;
         }
         for update in &operation.updates {
-            let path = path.child(update.field());
+            let path = update.path_in(path);
             if !(self.ignores_absent && update.operation.only_removes()) {
-                self.put(&path, Element::Presence, Payload::Mark);
+                self.mark(path.clone(), Element::Presence);
             }
             match &update.operation {
-                FieldOperation::Counter(amount) => self.increment(&path, *amount)?,
+                FieldOperation::Counter(amount) => self.increment(path, *amount)?,
                 FieldOperation::Set(operation) => self.set(&path, operation)?,
-                FieldOperation::Register(value) => self.assign(&path, value),
-                FieldOperation::Flag(true) => self.put(&path, Element::Flag, Payload::Mark),
+                FieldOperation::Register(value) => self.assign(path, value),
+                FieldOperation::Flag(true) => self.mark(path, Element::Flag),
                 FieldOperation::Flag(false) => self.disable(&path),
                 FieldOperation::Map(operation) => self.map(&path, operation)?,
             }
@@ -148,13 +148,13 @@ impl Update<'_> {
 
     /// Adds a field without a value, as the preview layout of the protocol can ask for
     /// (`riak-behaviour.md#map-operations`). If the field exists, its value stays.
-    fn add_field(&mut self, path: &Path, kind: FieldKind) -> Result<(), UpdateError> {
-        self.put(path, Element::Presence, Payload::Mark);
+    fn add_field(&mut self, path: Path, kind: FieldKind) -> Result<(), UpdateError> {
+        self.mark(path.clone(), Element::Presence);
         if kind == FieldKind::Counter { self.increment(path, 0) } else { Ok(()) }
     }
 
-    fn increment(&mut self, path: &Path, amount: i64) -> Result<(), UpdateError> {
-        let key = CellKey { path: path.clone(), element: Element::Counter };
+    fn increment(&mut self, path: Path, amount: i64) -> Result<(), UpdateError> {
+        let key = CellKey { path, element: Element::Counter };
         let mut own = CounterShare::default();
         let mut others = CounterShare::default();
         for cell in self.live(&key) {
@@ -177,8 +177,8 @@ impl Update<'_> {
 
     /// Assigns a value to a register. If a stored value has a later time, because clocks differ, it wins and is written
     /// again under the new dot (`ARCHITECTURE.md#the-model`).
-    fn assign(&mut self, path: &Path, value: &Option<Bytes>) {
-        let key = CellKey { path: path.clone(), element: Element::Register };
+    fn assign(&mut self, path: Path, value: &Option<Bytes>) {
+        let key = CellKey { path, element: Element::Register };
         let winner = self.live(&key).filter_map(|cell| match &cell.payload {
             Payload::Register(register) => Some(register),
             _ => None,
@@ -242,8 +242,8 @@ impl Update<'_> {
     }
 
     #[inline(always)]
-    fn put(&mut self, path: &Path, element: Element, payload: Payload) {
-        self.puts.insert(CellKey { path: path.clone(), element }, payload);
+    fn mark(&mut self, path: Path, element: Element) {
+        self.puts.insert(CellKey { path, element }, Payload::Mark);
     }
 }
 

@@ -167,10 +167,17 @@ impl EmbeddedStore {
         receipt: &mut Receipt,
     ) -> Result<OpenObject, StoreError> {
         loop {
-            let (name, place, register, room) = (name.clone(), place.clone(), register.cloned(), receipt.memory.room());
-            let found =
-                self.read_with(receipt, move |view| read::open(view, &name, place, register.as_ref(), room)).await?;
-            match afforded(found, |object| &object.values, receipt) {
+            let (place, room) = (place.clone(), receipt.memory.room());
+            let (found, view) = if self.tree().disk_waits().are_likely() {
+                let (name, register) = (name.clone(), register.cloned());
+                self.read_from_disk(move |view| read::open(view, &name, place, register.as_ref(), room)).await?
+            } else {
+                self.read_here(|view| read::open(view, name, place, register, room))
+            };
+            receipt.note(&self.commits.watermarks, view.seen());
+            // The view must not keep old rows in memory while this request waits.
+            drop(view);
+            match afforded(found?, |object| &object.values, receipt) {
                 Ok(object) => return Ok(object),
                 Err(bytes) => receipt.memory.make_room(bytes).await?,
             }

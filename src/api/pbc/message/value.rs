@@ -251,6 +251,10 @@ impl EncodedReply {
         self.code
     }
 
+    pub(crate) fn into_parts(self) -> [Bytes; 2] {
+        [self.head, self.value]
+    }
+
     /// The payload in two parts.
     pub fn parts(&self) -> [Bytes; 2] {
         [self.head.clone(), self.value.clone()]

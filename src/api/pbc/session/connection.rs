@@ -234,7 +234,7 @@ impl<S: Stream> Connection<S> {
                     if let FrameError::TooLarge { length_bytes, max_bytes } = error {
                         // Before a login, a smaller limit applies than the configured one.
                         let is_configured = max_bytes == self.options.frame_size_bytes_max;
-                        self.push(&if is_configured {
+                        self.push(if is_configured {
                             frame_over_limit(length_bytes, max_bytes)
                         } else {
                             frame_too_large()
@@ -291,7 +291,7 @@ impl<S: Stream> Connection<S> {
         };
         let error = reply.error_text();
         let outcome = Outcome::of(error.is_none());
-        let mut reply = encoded(reply)?;
+        let mut reply = ReplyFrame::new(reply)?;
         // A small reply is ready right after the operation. Another look at the clock would not be cheap, compared with a
         // small request.
         let ended = work.ended.filter(|_| reply.size_bytes() <= SMALL_BYTES_MAX);
@@ -330,12 +330,12 @@ impl<S: Stream> Connection<S> {
         while let Some((reply, mut receipt)) = self.peer.attend(replies.recv()).await? {
             if let Err(refusal) = self.peer.attend(settled(&mut receipt)).await? {
                 trace.fail(|| refusal.error_text().unwrap_or_default());
-                return self.push(&refusal);
+                return self.push(refusal);
             }
             if let Some(error) = reply.error_text() {
                 trace.fail(|| stream_failure(error));
             }
-            let mut reply = encoded(reply)?;
+            let mut reply = ReplyFrame::new(reply)?;
             // To wait for more would be a deadlock, since the next replies have their memory already.
             reply.hold(receipt.memory.hand_over());
             self.peer.pipeline.push(reply, receipt, Share::default());
@@ -347,7 +347,7 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Queues a small reply that depends on nothing.
-    fn push(&mut self, reply: &Reply) -> io::Result<()> {
+    fn push(&mut self, reply: Reply) -> io::Result<()> {
         self.peer.pipeline.push(ReplyFrame::new(reply)?, Receipt::default(), Share::default());
         Ok(())
     }
@@ -424,11 +424,6 @@ impl<S: Stream> Connection<S> {
             }
         }
     }
-}
-
-/// Encodes a reply, and frees the values that it was made of.
-fn encoded(reply: Reply) -> io::Result<ReplyFrame> {
-    ReplyFrame::new(&reply)
 }
 
 /// How a wait ended.

@@ -64,9 +64,13 @@ pub(super) struct ReplyFrame {
 
 impl ReplyFrame {
     #[inline]
-    pub(super) fn new(reply: &Reply) -> io::Result<Self> {
-        let parts = reply.encode_parts();
-        let header = frame::header(reply.code().number(), parts.iter().map(Bytes::len).sum());
+    pub(super) fn new(reply: Reply) -> io::Result<Self> {
+        let code = reply.code().number();
+        let parts = match reply {
+            Reply::Value(encoded) => encoded.into_parts(),
+            reply => reply.encode_parts(),
+        };
+        let header = frame::header(code, parts.iter().map(Bytes::len).sum());
         Ok(Self {
             header: header.map_err(io::Error::other)?,
             parts,
@@ -163,7 +167,7 @@ impl Pipeline {
             if let Some(mut held) = self.held.pop_front() {
                 held.frame.trace.fail(|| refusal.error_text().unwrap_or_default());
             }
-            self.ready.add(&mut ReplyFrame::new(&refusal)?);
+            self.ready.add(&mut ReplyFrame::new(refusal)?);
         }
         self.release();
         Ok(())

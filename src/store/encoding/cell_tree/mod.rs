@@ -18,6 +18,7 @@ use smallvec::SmallVec;
 
 use self::entry::{Dots, Entry, FIELD, MEMBER, PRESENCE, WITH_PRESENCE, seek, sort_key};
 use self::merge::{DEPTH_MAX, Merge, compare_cells, compare_paths};
+use super::scratch::{self, Scratch};
 use super::varint::{put_string, put_varint, take_string, take_varint, time_at, time_offset};
 use crate::domain::cell::{Cell, CellKey, FieldName, Path};
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
@@ -54,7 +55,7 @@ pub(crate) struct CellTree {
     /// The entries of the root, as they were read.
     stored: Bytes,
     /// These replace them after a change.
-    changed: Option<Vec<u8>>,
+    changed: Option<Scratch>,
 }
 
 /// Why a fold ends early.
@@ -92,7 +93,7 @@ impl CellTree {
 
     #[inline(always)]
     fn entries(&self) -> &[u8] {
-        self.changed.as_deref().unwrap_or(&self.stored)
+        self.changed.as_ref().map_or(&self.stored[..], |changed| &changed.0)
     }
 
     /// Puts or deletes cells, whose actors must be listed. Returns false, and changes nothing, if the result is too large.
@@ -106,7 +107,7 @@ impl CellTree {
         let Some(first) = cells.first() else { return Ok(true) };
         let base = if self.count == 0 { first.dot.time } else { self.base };
         sort_cells(cells, edit);
-        let out = Vec::with_capacity(self.entries().len() + CELL_BYTES * cells.len());
+        let out = scratch::buffer(self.entries().len() + CELL_BYTES * cells.len());
         let (dots, count) = (Dots { actors, base }, self.count as usize);
         let mut merge = Merge { edit, dots, bytes_max: size_max.bytes, out, count, is_too_large: false };
         if merge.entries(self.entries(), cells, 0).is_none() && !merge.is_too_large {
@@ -114,7 +115,7 @@ impl CellTree {
         }
         let fits = !merge.is_too_large && merge.count <= size_max.cells && merge.out.len() <= size_max.bytes;
         if fits {
-            (self.base, self.count, self.changed) = (base, merge.count as u32, Some(merge.out));
+            (self.base, self.count, self.changed) = (base, merge.count as u32, Some(Scratch(merge.out)));
         }
         Ok(fits)
     }
