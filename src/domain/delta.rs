@@ -2,9 +2,9 @@
 
 use std::cmp::Reverse;
 
-use super::cell::Cell;
+use super::cell::{Cell, Path};
 use super::dot::Dot;
-use super::floor::{Floor, Floors};
+use super::floor::{Floor, FloorTarget, Floors};
 
 /// The writes of one request to one object. They are applied as a whole or not at all.
 #[derive(Clone, Debug, PartialEq)]
@@ -29,6 +29,15 @@ impl Delta {
         floors.iter().for_each(|floor| removed.raise(floor.target.clone(), &floor.context));
         cells.retain(|cell| !removed.cover(&cell.key, cell.dot));
         Self { dot, puts: cells, floors }
+    }
+
+    pub(crate) fn removes_data_type(&self) -> bool {
+        self.floors.iter().any(|floor| floor.target == FloorTarget::Subtree(Path::root()))
+    }
+
+    /// Whether this removes an expired data type. A delete would leave a tombstone.
+    pub(crate) fn is_expiry(&self) -> bool {
+        self.puts.is_empty() && self.removes_data_type()
     }
 
     /// Whether the delta writes nothing.

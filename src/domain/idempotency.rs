@@ -35,13 +35,15 @@ pub(crate) struct IdempotencyKey {
     ordinal: u32,
     /// The number of all of them. It tells a part of a batch, whose ordinals are others, from a retry.
     pub(crate) writes: u32,
+    /// If the writes of its batch depend on each other, a hash of all their object keys.
+    pub(crate) batch: Option<u64>,
 }
 
 impl IdempotencyKey {
     pub(crate) fn new(text: Bytes) -> Result<Self, KeyError> {
         (1..=KEY_BYTES_MAX)
             .contains(&text.len())
-            .then_some(Self { text, ordinal: 0, writes: 1 })
+            .then_some(Self { text, ordinal: 0, writes: 1, batch: None })
             .ok_or(KeyError::Length)
     }
 
@@ -52,7 +54,7 @@ impl IdempotencyKey {
 
     /// The key for one of several writes that a request makes to one object.
     pub(crate) fn nth(&self, ordinal: u32, writes: u32) -> Self {
-        Self { text: self.text.clone(), ordinal, writes }
+        Self { ordinal, writes, ..self.clone() }
     }
 
     /// Nobody can make the ids for two objects meet.

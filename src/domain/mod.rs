@@ -11,6 +11,7 @@ pub mod context;
 pub mod datatype;
 pub(crate) mod deadline;
 pub mod delta;
+pub(crate) mod divergence;
 pub mod dot;
 pub(crate) mod expiry;
 pub(crate) mod feed;

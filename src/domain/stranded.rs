@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::cell::{Cell, CounterShare, Element, Path, Payload};
+use super::cell::{Cell, CounterShare, Element, Payload};
 use super::delta::Delta;
 use super::dot::{ActorId, Dot, Time};
-use super::expiry::Expiry;
 use super::floor::{Floor, FloorTarget, Floors};
 use super::idempotency::UsedKey;
 use super::imported::generation_of;
@@ -70,8 +69,10 @@ pub(crate) enum Unmergeable {
     ImportedTwice,
     #[error("the write is too large for this store")]
     TooLarge,
-    #[error("a retried replacement of this map has changed different fields on the two servers")]
-    RetryDiffers,
+    #[error("both servers have replaced this map")]
+    ReplacedTwice,
+    #[error("one server has deleted this map and the other has updated it, so it could lose its deadline")]
+    DeadlineDeleted,
     #[error("the object may have expired here since the write")]
     Expired,
     #[error("the amount of the increment depends on an earlier write that was not merged")]
@@ -115,24 +116,14 @@ impl StrandedWrite {
 
     /// Whether the write removes an expired object that was renewed on the primary.
     pub(crate) fn expires_renewed(&self, seen: &LiveCells) -> bool {
-        let Delta { puts, floors, .. } = &self.delta;
-        puts.is_empty()
-            && floors.iter().any(|it| it.target == FloorTarget::Subtree(Path::root()))
-            && !surviving(seen.all(), &self.floors()).data_type_clock().is_empty()
+        self.delta.is_expiry() && !surviving(seen.all(), &self.floors()).data_type_clock().is_empty()
     }
 
-    /// Whether the write may update an object that the primary has removed as expired. It would then add old data to a
-    /// new object, or leave part of a map without its deadline.
-    pub(crate) fn may_update_expired(&self, seen: &LiveCells, expiry: &Expiry, now: Duration) -> bool {
-        let (Delta { dot, puts, .. }, writers) = (&self.delta, seen.data_type_clock());
-        if writers.time_of(dot.actor).is_some() || !puts.iter().any(|cell| cell.key.is_root_presence()) {
-            return false;
-        }
-        let end = match expiry.map_deadline(puts) {
-            None if expiry.register().is_some() => return writers.entries().iter().all(|(_, time)| *time > dot.time),
-            deadline => deadline.or(expiry.by_ttl(Duration::from_micros(dot.time.0)).end),
-        };
-        !writers.is_empty() && end.is_some_and(|end| now > end)
+    /// Whether this updates an object in which the primary has no older write. Only the primary's log can show that such
+    /// an object has not expired.
+    pub(crate) fn updates_unknown_object(&self, seen: &LiveCells) -> bool {
+        self.delta.puts.iter().any(|cell| cell.key.is_root_presence())
+            && seen.data_type_clock().entries().iter().all(|(_, time)| *time > self.delta.dot.time)
     }
 
     /// Cells with another dot come from an import, or from an earlier merge that has already subtracted the offsets.

@@ -57,6 +57,9 @@ impl Guarantees {
             .optional(&self.if_context)
             .number(self.ignores_absent.into())
             .number(key.writes.into());
+        if let Some(batch) = key.batch {
+            hash.number(batch);
+        }
         Some(KeyedWrite { name, id: key.id_for(name), fingerprint: hash.finish() })
     }
 }

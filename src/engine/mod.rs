@@ -147,6 +147,8 @@ struct Inner {
     objects_expired: AtomicU64,
     /// The earliest deadline that the sweep of buckets with a feed may not have seen, in Unix seconds.
     soonest_deadline_s: AtomicU64,
+    /// The expiry sweep holds a read lock while it removes an object.
+    expiry_sweep: tokio::sync::RwLock<()>,
     removers: Arc<Removers>,
     watched: Watched,
 }

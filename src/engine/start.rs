@@ -64,6 +64,7 @@ impl Engine {
             key_limits,
             objects_expired: AtomicU64::new(0),
             soonest_deadline_s: AtomicU64::new(u64::MAX),
+            expiry_sweep: ().into(),
             watched: Default::default(),
         });
         let reaper = match inner.options.delete_mode {

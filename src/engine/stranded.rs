@@ -51,8 +51,8 @@ impl Engine {
             // Cassandra limits floors to the current time.
             sleep(lead).await;
         }
-        let merge = WriteMerge { engine: self, name, write, is_dry_run };
-        let outcome = match merge.run(logged, receipt).await {
+        let merge = WriteMerge { engine: self, name, write, logged, is_dry_run };
+        let outcome = match merge.run(receipt).await {
             Err(EngineError::Store(StoreError::TooLarge { .. })) => {
                 merge.write(Err(Unmergeable::TooLarge), None, receipt).await?
             }
@@ -112,16 +112,17 @@ struct WriteMerge<'a> {
     engine: &'a Engine,
     name: &'a ObjectName,
     write: &'a StrandedWrite,
+    logged: KeyUse,
     is_dry_run: bool,
 }
 
 impl WriteMerge<'_> {
     /// Reserves the write's key, so that the merge and a client's retry exclude each other, and then writes.
-    async fn run(&self, logged: KeyUse, receipt: &mut Receipt) -> Result<Outcome, EngineError> {
+    async fn run(&self, receipt: &mut Receipt) -> Result<Outcome, EngineError> {
         if let Some(reason) = self.write.exclusion {
             return self.write(Err(reason), None, receipt).await;
         }
-        let (inner, key) = (&self.engine.inner, self.write.key);
+        let (inner, key, logged) = (&self.engine.inner, self.write.key, self.logged);
         let (abilities, demand) = (inner.store.abilities(), inner.majority_in(&self.name.bucket));
         let keys = abilities.used_keys()?;
         // A shared store keeps its floors, so repeating a write is harmless. Half of the keys are left for clients.
@@ -150,7 +151,7 @@ impl WriteMerge<'_> {
         attempt: Option<&mut (dyn Attempt + '_)>,
         receipt: &mut Receipt,
     ) -> Result<Outcome, EngineError> {
-        let Self { engine, name, write, is_dry_run } = *self;
+        let Self { engine, name, write, logged, is_dry_run } = *self;
         let (inner, offsets_name) = (&engine.inner, Topic::Offsets(name).name());
         let (props, demand) = (inner.buckets.props(&name.bucket), inner.majority_in(&name.bucket));
         // This permit does not remove an expired object, because a later stranded write may have renewed it in time.
@@ -167,14 +168,14 @@ impl WriteMerge<'_> {
             false => LiveCells::default(),
         };
 
-        let expiry = inner.expiry_in(&name.bucket);
+        let may_have_expired = logged == KeyUse::Unknown && inner.expiry_in(&name.bucket).is_on();
         let (mut outcome, mut next_offsets) = (Outcome::Present, (Vec::new(), Vec::new()));
         let resolve = |seen: LiveCells| {
             let (dot, retention) = (inner.clock.draw()?, inner.key_limits.retention);
             outcome = key_use.map_or_else(Outcome::Skipped, |it| write.outcome(&seen, it, dot.actor, retention));
             if !matches!(outcome, Outcome::Skipped(_)) && write.expires_renewed(&seen) {
                 outcome = Outcome::Skipped(Unmergeable::Renewed);
-            } else if outcome == Outcome::Merged && write.may_update_expired(&seen, &expiry, inner.clock.wall()) {
+            } else if outcome == Outcome::Merged && may_have_expired && write.updates_unknown_object(&seen) {
                 outcome = Outcome::Skipped(Unmergeable::Expired);
             }
             if is_dry_run {

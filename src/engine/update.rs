@@ -20,6 +20,7 @@ use crate::domain::datatype::update::{Request, resolve_with};
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
 use crate::domain::datatype::{DataType, Operation, overwrite};
 use crate::domain::delta::Delta;
+use crate::domain::divergence;
 use crate::domain::expiry::Expiry;
 use crate::domain::key::ObjectName;
 use crate::domain::precondition::Unmet;
@@ -329,7 +330,12 @@ impl<'a> ValidUpdate<'a> {
             if needs_object && seen.data_type_clock().is_empty() {
                 return self.resolve_on_missing(operation, context);
             }
-            self.resolve(operation, context, seen).map(Some)
+            let mut delta = self.resolve(operation, context, seen)?;
+            // A shared store has no log that could be merged.
+            if self.guarantees.replaces_value && !self.engine.is_shared() {
+                divergence::mark_replacement(&mut delta);
+            }
+            Ok(Some(delta))
         };
         let written = if self.guarantees.replaces_value {
             let writing = inner.overwrite(self.name, selections, self.demand, reservation.attempt(), receipt, resolve);

@@ -55,6 +55,9 @@ impl MergeArgs {
         if was_dismissed {
             warn("writes that were merged or dismissed earlier are left out: `ombak restore --history` can read them");
         }
+        if merged + present + skipped == 0 && !was_dismissed && !has_gap {
+            warn("if the former primary did not stop cleanly, start it so that it uploads its last writes");
+        }
         if has_gap {
             warn("later writes are missing from this history's log, and cannot be merged: see `ombak archive status`");
         }

@@ -59,7 +59,10 @@ impl ImportCommand {
             text += &format!("Skipped {} that already existed\n", objects_text(existing));
         }
         let warning = (expired > 0).then(|| {
-            format!("skipped {} that had expired: use --reset-ttl to import expired objects", objects_text(expired))
+            format!(
+                "skipped {} that had expired: use --reset-ttl to restart TTLs, or edit the deadlines",
+                objects_text(expired)
+            )
         });
         Ok(Outcome { warning, ..Outcome::done(text) })
     }

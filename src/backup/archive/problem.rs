@@ -20,7 +20,8 @@ pub(crate) enum Conflict {
     )]
     UnfinishedPromotion(String),
     #[error(
-        "this server started with an empty store, although the archive has data in {other}. To serve that data, \
+        "this server started with an empty store, although the archive has data in {other}. If this server should \
+         be a standby, set standby_of_archive and empty its data directory. To serve that data, \
          restore it into an empty directory with `--history {other_id:016x}`. To keep this separate database, run \
          `ombak archive dismiss --history {own_id:016x}`"
     )]

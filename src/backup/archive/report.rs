@@ -7,6 +7,7 @@ use super::shipper::lag_max;
 use super::storage::Storage;
 use super::time::Moment;
 use crate::support::receipt::Cause;
+use crate::support::sorting::DynSort;
 use crate::support::telemetry::health::Notice;
 use crate::support::telemetry::measure::Measure;
 use crate::support::telemetry::metrics;
@@ -110,7 +111,10 @@ fn primary_problem(status: &Status, has_archive: bool) -> Option<String> {
          promoted. Do not promote a standby until you have stopped this server or it reaches the archive"
             .to_owned()
     });
-    let stranded = status.stranded.iter().map(|(id, stranded)| {
+    // Older histories must be merged first.
+    let mut stranded = Vec::from_iter(&status.stranded);
+    stranded.dyn_sort_by_key(|(_, stranded)| stranded.since);
+    let stranded = stranded.into_iter().map(|(id, stranded)| {
         let stranded = stranded.describe(&format!("history {id:016x}"), "this server");
         format!(
             "{stranded}. Run `ombak archive merge --history {id:016x}`, or give them up with `ombak archive dismiss \

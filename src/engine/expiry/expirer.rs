@@ -350,6 +350,7 @@ async fn sweep(inner: &Inner, name: &ObjectName) -> Result<Duration, EngineError
     if !due_in.is_zero() {
         return Ok(due_in);
     }
+    let _unpaused = inner.expiry_sweep.read().await;
     let consulted = inner.clock.now();
     match inner.consult_datacenters(name).await {
         // The unreachable datacenter may have renewed the object. A later search decides.

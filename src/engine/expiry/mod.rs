@@ -42,6 +42,11 @@ impl Engine {
         self.inner.expiry(props).ttl
     }
 
+    /// The sweep removes no object until the result is dropped.
+    pub(crate) async fn pause_expiry_sweep(&self) -> impl Send + Sync + '_ {
+        self.inner.expiry_sweep.write().await
+    }
+
     /// The last moment at which an object is alive, since 1970. `None` if it never expires or does not exist.
     pub(crate) async fn expires_at(
         &self,

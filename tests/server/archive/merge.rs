@@ -324,7 +324,7 @@ fn a_map_is_skipped_if_a_retried_replacement_has_changed_other_fields() {
         assert_eq!(Client::of(server).send("PUT", &key("maps", "k"), &["Idempotency-Key: k"], &body).0, 204);
     }
     fork.resolve();
-    fork.expect_skip("retried replacement");
+    fork.expect_skip("replaced this map");
     assert_eq!(value(&fork.winner, "k"), replacement);
 }
 
@@ -435,26 +435,50 @@ fn the_declared_types_of_a_second_database_are_compared() {
 }
 
 #[test]
-fn a_merge_keeps_deadlines_and_does_not_revive_an_expired_map() {
+fn a_merge_leaves_no_part_of_an_expired_map_and_no_map_without_its_deadline() {
     let until =
         |year: u32| json!({ "update": { "until_register": format!("{year}-01-01T00:00:00Z"), "n_counter": 1 } });
+    let inexact = ["expired", "recreated", "deleted-here", "renewed", "deleted-there"];
     let fork = Fork::after(&[], |server| {
         let props = r#"{"props":{"expire_at_field":"until_register","changes_retention_ms":3600000}}"#;
         server.printed(&["props", "set", "maps/b", props]);
-        ["alive", "expired", "recreated"].into_iter().for_each(|name| post(server, name, None, until(2999)));
+        inexact.into_iter().chain(["alive"]).for_each(|name| post(server, name, None, until(2999)));
     });
     let Fork { winner, loser, .. } = &fork;
-    post(loser, "new", None, until(2999));
-    ["alive", "expired", "recreated", "new"].into_iter().for_each(|name| add(loser, name, None, 10));
-    ["expired", "recreated"].into_iter().for_each(|name| post(winner, name, None, until(2020)));
-    wait_until("the maps are removed", || winner.metric("ombak_objects_expired_total") == 2.0);
+    ["alive", "new", "expired", "recreated", "deleted-here"].into_iter().for_each(|name| add(loser, name, None, 10));
+    ["new", "renewed"].into_iter().for_each(|name| post(loser, name, None, until(3000)));
+    loser.printed(&["del", "maps/b", "deleted-there"]);
+    ["expired", "recreated", "renewed"].into_iter().for_each(|name| post(winner, name, None, until(2020)));
+    wait_until("the maps are removed", || winner.metric("ombak_objects_expired_total") == 3.0);
     post(winner, "recreated", None, until(2999));
+    winner.printed(&["del", "maps/b", "deleted-here"]);
+    add(winner, "deleted-there", None, 1);
     fork.resolve();
     for options in [&["--dry-run"][..], &[]] {
         let listed = text(&fork.merge(options).stdout);
         let skipped = listed.lines().filter_map(|line| line.strip_prefix("skip\tmaps/b\t")?.split('\t').next());
-        assert_eq!(Vec::from_iter(skipped), ["expired", "recreated"], "{listed}");
+        assert_eq!(Vec::from_iter(skipped), inexact, "{listed}");
     }
-    assert_eq!(["alive", "new", "recreated"].map(|name| value(winner, name)["n_counter"].take()), [11, 11, 1]);
-    assert_eq!(Client::of(winner).text("GET", &key("maps", "expired"), "").0, 404);
+    assert_eq!(winner.printed(&["keys", "maps/b"]), "alive\ndeleted-there\nnew\nrecreated\n");
+    for (name, count) in [("alive", 11), ("deleted-there", 2), ("new", 11), ("recreated", 1)] {
+        let map = value(winner, name);
+        assert!(map["n_counter"] == count && map["until_register"].is_string(), "{name}: {map}");
+    }
+}
+
+#[test]
+fn the_differences_of_two_replacements_do_not_add_up() {
+    let names = ["twice", "retried", "once"];
+    let fork = Fork::after(&[], |server| names.into_iter().for_each(|name| add(server, name, None, 100)));
+    for (server, count) in [(&fork.loser, 3), (&fork.winner, 2)] {
+        for name in names.into_iter().take(count) {
+            let (header, body) = ((name == "retried").then_some("Idempotency-Key: k"), r#"{"value":{"n_counter":5}}"#);
+            assert_eq!(Client::of(server).send("PUT", &key("maps", name), header.as_slice(), body).0, 204);
+        }
+    }
+    fork.resolve();
+    fork.expect_skip(
+        "twice\tboth servers have replaced this map\nStranded writes: 1 merged, 1 already present, 1 skipped",
+    );
+    assert_eq!(names.map(|name| value(&fork.winner, name)["n_counter"].take()), [5, 5, 5]);
 }

@@ -122,7 +122,7 @@ fn after_a_failover_the_former_primary_comes_back_without_taking_a_write() {
     wait_until_shipped(&primary);
     drop(primary);
     let promoted = standby.ombak(&["promote"]);
-    assert!(succeeded(promoted).contains("has not answered. Any later write of the former primary is lost"));
+    assert!(succeeded(promoted).contains("has not answered. The former primary may have later writes"));
     assert_eq!(State::of(&standby), State::after(40));
     expect_refusal(other.ombak(&["promote"]), "another standby was promoted");
     let mut primary = site.primary("primary", &[]);

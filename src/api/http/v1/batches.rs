@@ -19,7 +19,7 @@ use crate::api::http::response::{self, Response};
 use crate::api::json::raw::Raw;
 use crate::api::json::shape::{Mismatch, raw_bytes};
 use crate::api::json::text::push_bytes;
-use crate::domain::idempotency::IdempotencyKey;
+use crate::domain::idempotency::{Fingerprint, IdempotencyKey};
 use crate::domain::key::ObjectName;
 use crate::engine::{Guarantees, UpdatedObject, decode_aside};
 use crate::security::{Access, Permission};
@@ -69,7 +69,12 @@ pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
     let (mut json, mut rest) = (b"{\"results\":[".to_vec(), &items[..]);
     let sequences: HashMap<_, _> = counts.into_keys().map(|key| (key, Sequence::new(stops_on_failure))).collect();
     let mut are_all_replayed = !items.is_empty();
-    let guarantees = &Guarantees { returns_object: parameters.returns_body, ..guarantees.clone() };
+    let mut guarantees = Guarantees { returns_object: parameters.returns_body, ..guarantees.clone() };
+    if let Some(key) = guarantees.idempotency_key.as_mut().filter(|_| stops_on_failure) {
+        // Otherwise, a second transfer with the same key would replay the first debit and credit another account.
+        key.batch = Some(items.iter().fold(&mut Fingerprint::new(), |hash, item| hash.bytes(&item.key)).finish());
+    }
+    let guarantees = &guarantees;
     let name_of = |item: &Item<'_>| ObjectName { bucket: name.bucket.clone(), key: item.key.clone() };
     // An updated object holds memory until it is in the response.
     let together_max = if parameters.returns_body || stops_on_failure { 1 } else { TOGETHER };

@@ -86,8 +86,8 @@ async fn promote(
         last_write = %time, doubt,
         "this standby is promoted, and accepts writes"
     );
-    let loss = "Any later write of the former primary is lost. If such writes reach the archive, `ombak status` \
-                reports them as stranded";
+    let loss = "The former primary may have later writes. To recover them, start that server with its old data \
+                directory, and merge the writes that `ombak status` then reports as stranded";
     let warning = doubt.map(|doubt| format!("{doubt}. {loss}"));
     Ok(Promoted {
         text: format!("This server is now the primary. It has {extent}"),

@@ -1,6 +1,6 @@
 //! Merges the stranded writes of a superseded history into the running primary (`archive-format.md#merging`).
 
-mod retries;
+mod overlap;
 mod source;
 mod writer;
 
@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use self::retries::Retries;
+use self::overlap::Overlap;
 use self::source::concurrent_log;
 use self::writer::Writer;
 use super::error::ArchiveError;
@@ -25,8 +25,8 @@ use crate::engine::Engine;
 pub(super) use self::source::StrandedLog;
 pub(crate) use self::writer::MergeSummary;
 
-/// The keys of this many writes are held in memory, which takes about 60 MB.
-const WRITES_PER_ROUND: u64 = 900_000;
+/// The keys and objects of this many writes are held in memory, which takes about 70 MB.
+const WRITES_PER_ROUND: u64 = 450_000;
 const UPLOAD_TIME_MAX: Duration = Duration::from_secs(60);
 /// How long a merge waits for `ombak status` to reflect it.
 const SURVEY_TIME_MAX: Duration = Duration::from_secs(5);
@@ -72,6 +72,8 @@ impl Merge<'_> {
         let Some(log) = StrandedLog::find(storage, tree, own, node).await? else {
             return Ok(MergeSummary { was_dismissed, ..MergeSummary::default() });
         };
+        // An object that expired after the logs were compared would be merged in part.
+        let _sweep_pause = self.engine.pause_expiry_sweep().await;
         self.engine.open_ledger().await?;
         for (name, value) in &log.settings {
             writer.compare_initial_record(name, value).await?;
@@ -82,10 +84,10 @@ impl Merge<'_> {
         for round in rounds(&log.leg) {
             upload_backlog(server).await?;
             let (concurrent, is_complete) = concurrent_log(storage, tree, own, node).await?;
-            let retries = Retries::find(&earlier, &round, &concurrent, is_complete).await?;
+            let overlap = Overlap::find(&earlier, &round, &concurrent, is_complete).await?;
             let mut writes = round.writes();
             while let Some((position, _, entry)) = writes.next().await? {
-                writer.merge(position, entry, &retries).await?;
+                writer.merge(position, entry, &overlap).await?;
             }
             earlier.push(round);
         }

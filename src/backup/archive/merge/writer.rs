@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
-use super::retries::Retries;
+use super::overlap::Overlap;
 use crate::backup::archive::error::ArchiveError;
 use crate::backup::archive::plan::Leg;
 use crate::domain::delta::Delta;
@@ -105,13 +105,13 @@ impl<'a> Writer<'a> {
         &mut self,
         position: u64,
         entry: LogEntry,
-        retries: &Retries,
+        overlap: &Overlap,
     ) -> Result<(), ArchiveError> {
         match entry {
             LogEntry::Delta(name, delta) => {
-                self.merge_object(position, UsedKey::of_dot(delta.dot), name, delta, retries).await?;
+                self.merge_object(position, UsedKey::of_dot(delta.dot), name, delta, overlap).await?;
             }
-            LogEntry::Keyed(key, name, delta) => self.merge_object(position, key, name, delta, retries).await?,
+            LogEntry::Keyed(key, name, delta) => self.merge_object(position, key, name, delta, overlap).await?,
             LogEntry::UsedKeys(keys) if !self.is_dry_run => {
                 self.engine.merge_stranded_keys(self.history, position, &keys, &mut self.receipt).await?;
             }
@@ -137,26 +137,27 @@ impl<'a> Writer<'a> {
         key: UsedKey,
         name: ObjectName,
         delta: Delta,
-        retries: &Retries,
+        overlap: &Overlap,
     ) -> Result<(), ArchiveError> {
-        let (key, bucket) = (retries.key_for(position, key, &delta), &name.bucket);
+        let (key, bucket) = (overlap.key_for(position, key, &delta), &name.bucket);
         let mut write = StrandedWrite { history: self.history, position, key, delta, exclusion: None };
         if bucket.bucket_type == LEDGER_TYPE {
             // An import record follows its object. All other entries describe only the other server's store.
             if let Some(object) = Topic::recorded_object(&name)
                 && !self.incomplete.contains_key(&self.hash_of(&object))
             {
-                self.apply(&name, &object, &write, retries.use_of(key)).await?;
+                self.apply(&name, &object, &write, overlap.use_of(key)).await?;
             }
             return Ok(());
         }
         let lacks_reset = self.incomplete.get(&self.hash_of(&name)) == Some(&true);
-        if retries.has_diverged(&name) {
-            write.exclusion = Some(Unmergeable::RetryDiffers);
+        let has_deadlines = self.engine.buckets().props(bucket).is_some_and(|props| props.deadline_field().is_some());
+        if let Some(conflict) = overlap.conflict(&name, has_deadlines) {
+            write.exclusion = Some(conflict);
         } else if write.has_increments() && (lacks_reset || self.lacks_offsets) {
             write.exclusion = Some(Unmergeable::UnknownAmount);
         }
-        let outcome = self.apply(&name, &name, &write, retries.use_of(key)).await?;
+        let outcome = self.apply(&name, &name, &write, overlap.use_of(key)).await?;
         let bucket = format!("{}/{}", printable::line(&bucket.bucket_type), printable::line(&bucket.bucket));
         self.note(outcome, [bucket, printable::line(&name.key)]).await;
         Ok(())
@@ -217,13 +218,8 @@ impl<'a> Writer<'a> {
     }
 
     async fn note(&mut self, outcome: Outcome, [bucket, key]: [String; 2]) {
-        // A dry run has not applied the earlier write that would create the object.
-        let merge_line = self.is_dry_run.then(|| format!("merge\t{bucket}\t{key}"));
-        let would_exist =
-            merge_line.as_ref().is_some_and(|line| self.listed.contains(&self.listed.hasher().hash_one(line)));
         let (count, line) = match outcome {
-            Outcome::Merged => (&mut self.summary.merged, merge_line),
-            Outcome::Skipped(Unmergeable::Expired) if would_exist => (&mut self.summary.merged, None),
+            Outcome::Merged => (&mut self.summary.merged, self.is_dry_run.then(|| format!("merge\t{bucket}\t{key}"))),
             Outcome::Present => (&mut self.summary.present, None),
             Outcome::Skipped(reason) if !reason.is_reported() => return,
             Outcome::Skipped(reason) => (&mut self.summary.skipped, Some(format!("skip\t{bucket}\t{key}\t{reason}"))),

@@ -94,6 +94,8 @@ fn a_batch_stops_at_its_first_failure_and_a_retry_completes_it() {
         assert_eq!(send(client), json!([204, 204, 204, 204]));
         assert_eq!(["a", "b", "c"].map(|name| client.get(&key("counters", name))["value"].take()), [1, 1, 1]);
     }
+    let other = client.send("POST", path, &["Idempotency-Key: 1"], &batch.replace(r#""c""#, r#""d""#)).1;
+    assert!(other.contains(r#"{"key":"a","status":422"#) && other.contains(r#"{"key":"d","status":424"#), "{other}");
     for options in
         [r#""stop_on_failure": "true""#, r#""stop_on_failure": true, "stop_on_failure": false"#, r#""stop": true"#]
     {

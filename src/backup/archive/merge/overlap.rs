@@ -1,23 +1,24 @@
-//! Finds the stranded writes that the primary's log also contains. The store alone cannot tell, because its keys expire.
+//! Compares the stranded log with the primary's log, to find retried writes and objects that cannot merge exactly. The store
+//! alone cannot tell, because it forgets idempotency keys and expired objects.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};
 
 use crate::backup::archive::error::ArchiveError;
 use crate::backup::archive::plan::Leg;
 use crate::domain::cell::Path;
 use crate::domain::delta::Delta;
+use crate::domain::divergence::Divergence;
 use crate::domain::idempotency::{KeyId, UsedKey};
 use crate::domain::key::ObjectName;
-use crate::domain::stranded::KeyUse;
+use crate::domain::stranded::{KeyUse, Unmergeable};
 use crate::store::embedded::LogEntry;
 
 #[derive(Default)]
-pub(super) struct Retries {
+pub(super) struct Overlap {
     keys: HashMap<KeyId, FirstUse>,
-    /// Hashes of the names of maps in which a retry wrote other cells than its original. A replacement writes only its
-    /// difference from the stored map, so such a retry cannot stand in for the original.
-    diverged: HashSet<u64>,
+    /// The objects with stranded writes, by the hashes of their names.
+    objects: HashMap<u64, Divergence>,
     hasher: RandomState,
     is_complete: bool,
 }
@@ -31,7 +32,7 @@ struct FirstUse {
     on_primary: Option<u64>,
 }
 
-impl Retries {
+impl Overlap {
     /// `earlier` is the stranded log before `round`. `is_complete` tells whether `concurrent` has no gaps.
     pub(super) async fn find(
         earlier: &[Leg],
@@ -40,7 +41,8 @@ impl Retries {
         is_complete: bool,
     ) -> Result<Self, ArchiveError> {
         let mut found = Self { is_complete, ..Self::default() };
-        visit(std::slice::from_ref(round), |position, key, _, delta| {
+        visit(std::slice::from_ref(round), |position, key, name, delta| {
+            found.objects.entry(found.hasher.hash_one(name)).or_default().add_stranded(delta);
             let (key, fields_hash) = (found.key_for(position, key, delta), fields_hash(&found.hasher, delta));
             let first = FirstUse { position, fingerprint: key.fingerprint, fields_hash, on_primary: None };
             found.keys.entry(key.id).or_insert(first);
@@ -53,11 +55,13 @@ impl Retries {
         })
         .await?;
         visit(concurrent, |_, key, name, delta| {
-            let Some(first) = found.keys.get_mut(&key.id) else { return };
+            let Some(object) = found.objects.get_mut(&found.hasher.hash_one(name)) else { return };
+            let Some(first) = found.keys.get_mut(&key.id) else { return object.add_concurrent(delta) };
             first.on_primary = Some(key.fingerprint);
-            let is_retry = key.is_from_client() && key.fingerprint == first.fingerprint;
-            if is_retry && first.fields_hash != fields_hash(&found.hasher, delta) {
-                found.diverged.insert(found.hasher.hash_one(name));
+            if key.fingerprint != first.fingerprint {
+                object.add_concurrent(delta);
+            } else if key.is_from_client() {
+                object.add_retry(delta, first.fields_hash == fields_hash(&found.hasher, delta));
             }
         })
         .await?;
@@ -80,8 +84,8 @@ impl Retries {
         self.keys.get(&key.id).and_then(|first| first.on_primary).map_or(unused, KeyUse::Used)
     }
 
-    pub(super) fn has_diverged(&self, name: &ObjectName) -> bool {
-        self.diverged.contains(&self.hasher.hash_one(name))
+    pub(super) fn conflict(&self, name: &ObjectName, has_deadlines: bool) -> Option<Unmergeable> {
+        self.objects.get(&self.hasher.hash_one(name))?.conflict(has_deadlines)
     }
 }
 
