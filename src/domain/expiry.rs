@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 use super::cell::{Cell, CellKey, Element, FieldKind, FieldName, Path, Payload};
 use super::content::Content;
-use super::datatype::{FieldOperation, Operation};
+use super::datatype::{FieldOperation, Operation, paths};
 use super::deadline::{self, InvalidDeadline};
 use super::floor::{Floor, FloorTarget};
 use super::props::{BucketProps, REGISTER_SUFFIX};
@@ -204,10 +204,10 @@ impl Expiry {
 impl DeadlineField {
     fn new(name: &[u8], is_map: bool) -> Self {
         match name.strip_suffix(REGISTER_SUFFIX).filter(|_| is_map) {
-            Some(name) => {
-                let field = FieldName { name: Bytes::copy_from_slice(name), kind: FieldKind::Register };
-                Self::Register(CellKey { path: Path::root().child(field), element: Element::Register })
-            }
+            Some(name) => Self::Register(CellKey {
+                path: paths::top_level(name, FieldKind::Register),
+                element: Element::Register,
+            }),
             None => Self::Metadata(Bytes::copy_from_slice(without_prefix(name))),
         }
     }

@@ -192,6 +192,18 @@ impl Put {
         props: &BucketProps,
         limits: ObjectLimits,
     ) -> Result<Written, ObjectError> {
+        self.resolve_with(seen, dot, props, limits, false)
+    }
+
+    /// Does the same. `may_lag` means that the context can cover updates that have not reached this datacenter yet.
+    pub(crate) fn resolve_with(
+        self,
+        seen: &LiveCells,
+        dot: Dot,
+        props: &BucketProps,
+        limits: ObjectLimits,
+        may_lag: bool,
+    ) -> Result<Written, ObjectError> {
         self.condition.check(&self.context, seen, props)?;
         let mut covered = self.context;
         if !props.keeps_siblings() {
@@ -200,7 +212,8 @@ impl Put {
         let data_type = seen.data_type_clock();
         let is_unseen_update =
             |cell: &Cell| cell.key.is_root_presence() && !covered.may_have_shown(&cell.key, cell.dot);
-        let replaces_data_type = !data_type.is_empty() && !seen.all().iter().any(is_unseen_update);
+        let may_have_data_type = !data_type.is_empty() || (may_lag && props.datatype.is_some() && !covered.is_empty());
+        let replaces_data_type = may_have_data_type && !seen.all().iter().any(is_unseen_update);
         let kept: Vec<&Content> = seen
             .siblings()
             .filter(|(dot, _)| !covered.may_have_shown(&sibling_key(*dot), *dot))
@@ -219,7 +232,7 @@ impl Put {
 
         let mut floors = Vec::new();
         if replaces_data_type {
-            let context = if covered.covers_all(&data_type) { data_type } else { covered.clone() };
+            let context = if !may_lag && covered.covers_all(&data_type) { data_type } else { covered.clone() };
             floors.push(Floor { target: FloorTarget::Subtree(Path::root()), context });
         }
         if !covered.is_empty() {

@@ -195,7 +195,8 @@ impl<'a> ValidDelete<'a> {
         // Riak checks the write only when there is something to write.
         self.write.check(props)?;
         check_hooks(props)?;
-        let written = tombstone.resolve(seen, inner.clock.draw()?, props, inner.options.object_limits)?;
+        let may_lag = self.engine.datacenters().is_some();
+        let written = tombstone.resolve_with(seen, inner.clock.draw()?, props, inner.options.object_limits, may_lag)?;
         count_entries(&written);
         Ok(Some(written.delta))
     }

@@ -314,7 +314,8 @@ impl<'a> ValidPut<'a> {
         if self.replaces_all {
             put.context = object::context_of(seen);
         }
-        let written = put.resolve(seen, dot, self.props, inner.options.object_limits)?;
+        let may_lag = self.engine.datacenters().is_some();
+        let written = put.resolve_with(seen, dot, self.props, inner.options.object_limits, may_lag)?;
         if self.metadata.elements > 0 && written.siblings > 1 {
             // One read or delete handles the metadata of all siblings.
             let kept = written.kept(seen).map(|kept| MetadataSize::of(self.name, kept, &kept.indexes));

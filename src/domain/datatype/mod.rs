@@ -7,7 +7,7 @@ pub(crate) mod condition;
 pub(crate) mod dotted;
 pub mod limits;
 pub(crate) mod overwrite;
-mod paths;
+pub(super) mod paths;
 mod puts;
 pub mod update;
 pub mod value;

@@ -8,7 +8,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::domain::cell::{FieldKind, FieldName, Path};
 
 const SLOTS: usize = 256;
-const NAME_BYTES_MAX: usize = 16;
+const NAME_BYTES_MAX: usize = 32;
 
 thread_local! {
     static RECENT: RefCell<[Option<Path>; SLOTS]> = const { RefCell::new([const { None }; SLOTS]) };
@@ -19,10 +19,14 @@ pub(super) fn child(parent: &Path, name: &Bytes, kind: FieldKind) -> Path {
     if !parent.fields().is_empty() || name.len() > NAME_BYTES_MAX {
         return parent.child(FieldName { name: name.clone(), kind });
     }
+    top_level(name, kind)
+}
+
+pub(crate) fn top_level(name: &[u8], kind: FieldKind) -> Path {
     RECENT.with_borrow_mut(|recent| match &mut recent[(xxh3_64(name) as usize ^ kind as usize) % SLOTS] {
         Some(path) if matches!(path.fields(), [field] if field.kind == kind && field.name == *name) => path.clone(),
         // The name is copied, because a shared name would keep its whole request in memory.
-        slot => slot.insert(parent.child(FieldName { name: Bytes::copy_from_slice(name), kind })).clone(),
+        slot => slot.insert(Path::root().child(FieldName { name: Bytes::copy_from_slice(name), kind })).clone(),
     })
 }
 

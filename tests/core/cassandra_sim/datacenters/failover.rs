@@ -270,3 +270,24 @@ async fn a_queue_with_many_tombstones_keeps_concurrent_adds_and_removes() {
         assert_eq!(value, json!({"jobs_set": ["retried"], "n_counter": 1111}));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_delete_also_removes_shown_updates_that_have_not_arrived() {
+    let (network, east, west) = two(&[Maps], true, false).await;
+    add(&east, Maps, "old", 1).await;
+    sleep(MINUTE).await;
+    network.partition();
+    for key in ["old", "new"] {
+        add(&east, Maps, key, 2).await;
+        let body = json!({"context": east.get(&Maps.key(key)).await.body["context"]});
+        assert_eq!(west.request("DELETE", &Maps.key(key), None, &body).await.status, 204);
+    }
+    network.heal(Hints::LOST);
+    sleep(MINUTE).await;
+    for server in [east, west] {
+        assert_eq!(
+            [items(&server, Maps, "old").await, items(&server, Maps, "new").await],
+            [Items::new(), Items::new()]
+        );
+    }
+}

@@ -56,7 +56,9 @@ pub fn play(seed: u64, has_topology: bool) -> Report {
         let (buckets, (in_use, is_over)) = (WORKLOADS[seed as usize % WORKLOADS.len()], Default::default());
         let (has_feeds, has_standby) = (seed % 7 != 6, has_topology && seed.is_multiple_of(3));
         let history = History { clients, buckets, has_topology, has_feeds, has_standby, in_use, is_over };
-        history.run().await;
+        if timeout(Duration::from_secs(900), history.run()).await.is_err() {
+            history.clients.report(Violation::FailedRequest, "the history does not end".to_owned());
+        }
         history.report()
     }))
 }
@@ -293,7 +295,7 @@ impl History {
             Checker { bucket, log, faults }.check(report);
         }
         let acknowledged = self.buckets.map(|bucket| {
-            let writes = KEYS.iter().flat_map(|key| &logs[&(bucket, *key)].writes);
+            let writes = KEYS.iter().filter_map(|key| logs.get(&(bucket, *key))).flat_map(|log| &log.writes);
             writes.filter(|write| write.outcome == Outcome::Acknowledged).count()
         });
         let (violations, mut events) = (self.clients.violations.take(), Vec::new());

@@ -97,7 +97,9 @@ impl Server {
             ended.run_until_cancelled(Box::pin(http.serve(near, client, &CancellationToken::new()))).await
         });
         let mut response = String::new();
-        far.read_to_string(&mut response).await.unwrap();
+        let (sent, reading) = (self.link.network.now(), far.read_to_string(&mut response));
+        let read = tokio::time::timeout(Duration::from_secs(300), reading).await;
+        read.unwrap_or_else(|_| panic!("no response to the request at {sent:?}: {request}")).unwrap();
         if self.link.ended.is_cancelled() {
             return Response::default();
         }
