@@ -33,7 +33,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(6 * 3600);
 const FEED_PAUSES: [Duration; 2] = [Duration::from_secs(1), PAUSE_MIN];
 const FEED_PAUSE_TIMES: u32 = 4;
 /// Deadlines give no age to derive a pause from. The pause is this many times the work that was spent on live objects,
-/// so searching them takes at most 1% of a core.
+/// so an idle server searches them with at most 1% of a core.
 const DEADLINE_PAUSE_TIMES: u32 = 100;
 /// With a feed, that pause is limited to this for each live object, so that one slow read does not delay the feed.
 const FEED_PAUSE_PER_OBJECT_MAX: Duration = Duration::from_millis(20);
@@ -136,8 +136,9 @@ impl Tally {
         total.saturating_sub(self.removing).mul_f64(share)
     }
 
+    /// A search that spends more time on removals than on live objects is worth repeating soon.
     fn idle_pause(&self) -> Duration {
-        self.spent_on_kept(self.took.saturating_sub(self.rested)) * DEADLINE_PAUSE_TIMES
+        self.spent_on_kept(self.took.saturating_sub(self.rested)).saturating_sub(self.removing) * DEADLINE_PAUSE_TIMES
     }
 }
 
@@ -381,5 +382,5 @@ fn with_deadlines_the_pause_depends_on_the_live_objects_and_the_next_removal() {
     assert_eq!(pauses(10, 0, 3600), [60, 1]);
     assert_eq!(pauses(1_000_000, 0, 3600), [200, 200]);
     assert_eq!(pauses(1_000_000, 0, 50), [200, 50]);
-    assert_eq!(pauses(1_000_000, 3_000_000, 0), [200, 32]);
+    assert_eq!(pauses(1_000_000, 3_000_000, 0), [60, 32]);
 }

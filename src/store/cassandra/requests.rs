@@ -143,7 +143,9 @@ impl Requests {
         let (mut attempts, mut earlier) = (0, None);
         loop {
             let _room = self.room(effort).await?;
-            let Err(error) = self.database.write(mutation, effort.consistency, self.time_left(effort)).await else {
+            // A listing has no deadline, but must not wait forever for a silent node.
+            let time = self.time_left(effort).min(if effort.is_listing { PAGE_TIMEOUT } else { Duration::MAX });
+            let Err(error) = self.database.write(mutation, effort.consistency, time).await else {
                 work::note_written(mutation.changes.len() as u64);
                 self.hints.count_deletions(mutation);
                 return Ok(());
