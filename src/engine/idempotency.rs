@@ -119,7 +119,12 @@ impl Inner {
         let _sync = self.sync_on_write(props, guarantees.sync_on_write, receipt);
         match abilities
             .used_keys()?
-            .reserve(write, self.key_limits, Demand { is_conditional, ..demand }, receipt)
+            .reserve(
+                write,
+                self.key_limits,
+                Demand { is_conditional: is_conditional || guarantees.is_retry, ..demand },
+                receipt,
+            )
             .await?
         {
             Reserved::Free(attempt) => Ok(Once::First { attempt, _lock }),

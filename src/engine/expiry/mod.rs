@@ -133,8 +133,8 @@ impl Inner {
         if !expiry.is_on() {
             return Ok(permit);
         }
-        // An update does not renew a deadline, so it would vanish with an expired map that stays.
-        let must_remove = demand.is_conditional || expiry.register().is_some();
+        // An update would vanish with an expired map that stays, and a new sibling would revive an expired value.
+        let must_remove = demand.is_conditional || (expiry.has_deadlines() && props.keeps_siblings());
         // The future is large, and most writes do not need it.
         Box::pin(async move {
             let (mut permit, mut consulted) = (permit, Time::default());

@@ -74,7 +74,7 @@ pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
         // Otherwise, a second transfer with the same key would replay the first debit and credit another account.
         key.batch = Some(items.iter().fold(&mut Fingerprint::new(), |hash, item| hash.bytes(&item.key)).finish());
     }
-    let guarantees = &guarantees;
+
     let name_of = |item: &Item<'_>| ObjectName { bucket: name.bucket.clone(), key: item.key.clone() };
     // An updated object holds memory until it is in the response.
     let together_max = if parameters.returns_body || stops_on_failure { 1 } else { TOGETHER };
@@ -84,9 +84,10 @@ pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
         let is_new = |at: &usize| rest[..*at].iter().all(|earlier| earlier.key != rest[*at].key);
         let (together, later) = rest.split_at((0..rest.len().min(together_max)).take_while(is_new).count());
         let writes = together.iter().map(|item| async {
-            item.run(&api.shared, &access, &name_of(item), guarantees, &sequences[&item.key]).await
+            item.run(&api.shared, &access, &name_of(item), &guarantees, &sequences[&item.key]).await
         });
-        for (item, (mut made, of_item)) in together.iter().zip(join_all(writes).await) {
+        let results = join_all(writes).await;
+        for (item, (mut made, of_item)) in together.iter().zip(results) {
             let returns_object = parameters.returns_body && made.is_ok();
             let updated = made.as_mut().ok().and_then(Option::take);
             if let Err(problem) = &made {
@@ -100,6 +101,7 @@ pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
                 made.map(drop).map_err(|problem| if of_item.is_applied() { problem.after_write() } else { problem }),
             );
             are_all_replayed &= of_item.is_replayed();
+            guarantees.is_retry |= stops_on_failure && of_item.is_replayed();
             receipt.absorb(of_item);
             if returns_object {
                 push_object(&mut json, &api.shared, (&name_of(item), &parameters), updated, receipt).await;
