@@ -9,7 +9,7 @@ use ombak::store::cassandra::database::Slot;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::buckets::Bucket::Maps;
+use super::buckets::Bucket::{Maps, Siblings};
 use super::model::{CAUGHT_UP_AFTER, NOTICED_AFTER};
 use super::network::{EAST, Hints, Network, Update, WEST};
 use super::server::{EPOCH, Server};
@@ -116,4 +116,37 @@ async fn an_ignored_removal_covers_a_map_that_has_not_arrived_yet() {
     for server in [east, west] {
         assert_eq!(server.get(&Maps.key("k")).await.body["value"], json!({"s_set": ["b"]}));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_conditional_update_does_not_survive_a_delete_without_its_deadline() {
+    let (_network, east, west) = two().await;
+    use_deadlines(&east).await.unwrap();
+    for lag_ms in (0..400).step_by(20) {
+        let key = lag_ms.to_string();
+        assert_eq!(post(&east, &key, json!({"update": {"until_register": "2999-01-01T00:00:00Z"}})).await, 204);
+        sleep(Duration::from_secs(5)).await;
+        let delete = async {
+            sleep(Duration::from_millis(lag_ms)).await;
+            west.request("DELETE", &Maps.key(&key), None, &Value::Null).await.status
+        };
+        let touch = post(&east, &key, json!({"require": [{"exists": true}], "update": {"n_counter": 1}}));
+        assert_eq!(tokio::join!(touch, delete).1, 204);
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(east.get(&Maps.key(&key)).await.status, 404, "{key}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_sibling_does_not_revive_an_expired_value_during_a_partition() {
+    let (network, east, _west) = two().await;
+    Siblings.create(&east, false).await;
+    let properties = vec![Property::Other("expire_at_field".into(), r#""until""#.into())];
+    east.engine.buckets().update_type("Siblings".into(), PropsChange { properties }).await.unwrap();
+    let header = format!("X-Riak-Meta-Until: {}", (EPOCH + network.now()).as_secs() + 2);
+    let put = async |header| east.request("PUT", "/types/Siblings/buckets/b/keys/k", header, &json!(1)).await.status;
+    assert_eq!(put(Some(&header)).await, 204);
+    network.partition();
+    sleep(NOTICED_AFTER).await;
+    assert_eq!((put(None).await, east.get(&Siblings.key("k")).await.status), (503, 404));
 }

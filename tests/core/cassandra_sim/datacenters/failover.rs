@@ -291,3 +291,22 @@ async fn a_delete_also_removes_shown_updates_that_have_not_arrived() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_that_has_arrived_in_part_is_not_completed_twice() {
+    let (network, east, west) = two(&[Maps], true, false).await;
+    let write = |key: &str| json!({"key": key, "idempotency_key": "transfer", "update": {"n_counter": 1}});
+    let send = async |server: &Server, keys: &[&str]| {
+        let batch = json!({"stop_on_failure": true, "writes": Vec::from_iter(keys.iter().copied().map(write))});
+        server.request("POST", "/v1/types/Maps/buckets/b/write", None, &batch).await.body["results"].take()
+    };
+    send(&east, &["debit"]).await;
+    sleep(CAUGHT_UP_AFTER).await;
+    network.partition();
+    send(&east, &["credit"]).await;
+    assert_eq!(send(&west, &["debit", "credit"]).await[1]["status"], 503);
+    network.heal(Hints::LOST);
+    sleep(CAUGHT_UP_AFTER).await;
+    assert_eq!(send(&west, &["debit", "credit"]).await[1]["replayed"], true);
+    assert_eq!(west.get(&Maps.key("credit")).await.body["value"]["n_counter"], 1);
+}
