@@ -482,3 +482,16 @@ fn the_differences_of_two_replacements_do_not_add_up() {
     );
     assert_eq!(names.map(|name| value(&fork.winner, name)["n_counter"].take()), [5, 5, 5]);
 }
+
+#[test]
+fn a_counter_that_both_servers_have_imported_is_not_doubled() {
+    let fork = Fork::after(&[], |server| add(server, "k", None, 100));
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, fork.loser.printed(&["export"])).unwrap();
+    for server in [&fork.loser, &fork.winner] {
+        server.printed(&["import", "jsonl", file.path().to_str().unwrap()]);
+    }
+    fork.resolve();
+    fork.expect_skip("both servers have replaced this map");
+    assert_eq!(value(&fork.winner, "k")["n_counter"], 100);
+}
