@@ -459,10 +459,17 @@ pub trait Snapshot: Send {
     #[expect(private_interfaces, reason = "it is no part of the public interface")]
     fn next_with_deadline<'a>(
         &'a mut self,
-        _memory: &'a mut Allowance,
-        _register_of: RegisterOf<'a>,
+        memory: &'a mut Allowance,
+        register_of: RegisterOf<'a>,
     ) -> StoreFuture<'a, Option<(ObjectName, OpenObject)>> {
-        Box::pin(std::future::ready(Err(StoreError::failed("this store's snapshots do not include deadlines"))))
+        Box::pin(async move {
+            match self.next_within(memory).await? {
+                Some((name, _)) if register_of(&name.bucket).is_some() => {
+                    Err(StoreError::failed("this store's snapshots do not include deadlines"))
+                }
+                next => Ok(next),
+            }
+        })
     }
 
     /// The names and values of all records.
