@@ -123,8 +123,8 @@ impl<L: Local> Primary<'_, L> {
         while self.state().promotion.is_none() {
             tokio::select! {
                 biased;
-                Some(polled) = polls.next() => self.note_poll(polled),
-                _ = ticks.tick(), if polls.len() < CONCURRENT_POLLS_MAX => polls.push(self.history.promotion()),
+                Some(()) = polls.next() => {}
+                _ = ticks.tick(), if polls.len() < CONCURRENT_POLLS_MAX => polls.push(self.poll_once()),
             }
         }
         drop(polls);
@@ -132,9 +132,11 @@ impl<L: Local> Primary<'_, L> {
         pending().await
     }
 
-    fn note_poll(&self, polled: Result<Option<Promotion>, ArchiveError>) {
-        // Until then the archive's directory may not exist, and the survey reports failures.
-        if self.state().may_ship {
+    async fn poll_once(&self) {
+        // A request that begins earlier may not find the archive's directory. Until then, the survey reports failures.
+        let is_archive_ready = self.state().may_ship;
+        let polled = self.history.promotion().await;
+        if is_archive_ready {
             self.server.local.note_result(Job::Poll, polled.as_ref().err());
         }
         self.stop_writes(polled.ok().flatten());
@@ -221,7 +223,7 @@ impl<L: Local> Primary<'_, L> {
             if surveyed.is_err() && !self.server.status.borrow().has_checked {
                 // The server is about to accept writes. These requests may succeed even though another one has failed.
                 drop(self.withdraw_clean_stop().await);
-                self.note_poll(self.history.promotion().await);
+                self.poll_once().await;
             }
             let pause = match surveyed {
                 Ok(Some(following)) => return following,
