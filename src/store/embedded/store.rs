@@ -489,8 +489,8 @@ impl StoreBase for EmbeddedStore {
                 }
                 identity::renew(&self.dir);
             }
-            // The failure itself is already in the log of the server.
             _ => tracing::error!(
+                error = %self.failure().unwrap_or(ended),
                 "closing the store after a failure; the write-ahead log will be replayed at the next startup"
             ),
         }
