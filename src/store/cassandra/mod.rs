@@ -144,7 +144,7 @@ pub struct CassandraOptions {
     pub lease: Duration,
     /// The greatest number of servers that write at the same time.
     pub slots_max: u32,
-    /// The number of locks. Writes of one object share a lock, so they run one after another.
+    /// The number of shards in the table of object locks. Writes of one object run one after another.
     pub turns: usize,
     /// The number of objects whose known context is remembered.
     pub known_objects_max: usize,
@@ -179,7 +179,7 @@ impl CassandraOptions {
             clock_skew_max: Duration::from_millis(250),
             lease: Duration::from_secs(15),
             slots_max: 256,
-            turns: 1 << 16,
+            turns: 1 << 10,
             known_objects_max: 100_000,
             name_shards: 32,
             entry_shards: 16,

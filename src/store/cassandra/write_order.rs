@@ -4,11 +4,11 @@
 //! Other servers rely on this. If they see a write of this server, they know the state of all its earlier writes of the
 //! object: each was acknowledged, or never will be.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use ahash::RandomState;
-use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::sync::OwnedMutexGuard;
 
 use crate::domain::dot::Time;
 use crate::domain::key::ObjectName;
@@ -16,16 +16,19 @@ use crate::domain::key::ObjectName;
 /// There is no write.
 const NONE: u64 = u64::MAX;
 
-/// All turns. Objects whose names share a hash share a turn.
+/// Each object has its own turn, because a conditional write keeps it while waiting for other datacenters.
 pub(super) struct Flights {
-    turns: Box<[Arc<Turn>]>,
+    lists: Box<[Mutex<Turns>]>,
     hasher: RandomState,
     /// The latest time of any write.
     sent: AtomicU64,
 }
 
+/// The turns that are in use, with the hashes of their objects' names.
+type Turns = Vec<(u64, Weak<Turn>)>;
+
 struct Turn {
-    lock: Arc<Mutex<()>>,
+    lock: Arc<tokio::sync::Mutex<()>>,
     /// The value of `sent` when the current write began. The time of this write is later.
     begun_behind: AtomicU64,
 }
@@ -43,22 +46,30 @@ impl Drop for Flight {
 }
 
 impl Flights {
-    /// Makes `count` turns, or the next power of two.
-    pub(super) fn new(count: usize) -> Self {
-        let turn = |_| Arc::new(Turn { lock: Arc::default(), begun_behind: AtomicU64::new(NONE) });
-        let turns = (0..count.next_power_of_two()).map(turn).collect();
-        Self { turns, hasher: RandomState::new(), sent: AtomicU64::new(0) }
+    pub(super) fn new(list_count: usize) -> Self {
+        let lists = (0..list_count.max(1)).map(|_| Mutex::default()).collect();
+        Self { lists, hasher: RandomState::new(), sent: AtomicU64::new(0) }
     }
 
-    fn turn(&self, name: &ObjectName) -> &Arc<Turn> {
-        // The number of turns is a power of two, so the result is a valid index.
-        &self.turns[self.hasher.hash_one(name) as usize & (self.turns.len() - 1)]
+    fn list(&self, object: u64) -> MutexGuard<'_, Turns> {
+        self.lists[object as usize % self.lists.len()].lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn turn(&self, name: &ObjectName) -> Arc<Turn> {
+        let object = self.hasher.hash_one(name);
+        let mut list = self.list(object);
+        find(&list, object).unwrap_or_else(|| {
+            let turn = Arc::new(Turn { lock: Arc::default(), begun_behind: AtomicU64::new(NONE) });
+            list.retain(|(_, turn)| turn.strong_count() > 0);
+            list.push((object, Arc::downgrade(&turn)));
+            turn
+        })
     }
 
     /// Waits for the turn of the object. Without `takes_turns`, it does not wait. The caller must choose the time of
     /// the write after this returns.
     pub(super) async fn begin(&self, name: &ObjectName, takes_turns: bool) -> Flight {
-        let turn = self.turn(name).clone();
+        let turn = self.turn(name);
         let guard = if takes_turns { Some(turn.lock.clone().lock_owned().await) } else { None };
         turn.begun_behind.store(self.sent.load(Ordering::SeqCst), Ordering::SeqCst);
         Flight { turn, _guard: guard }
@@ -78,6 +89,12 @@ impl Flights {
     pub(super) fn ended(&self, name: &ObjectName) -> Time {
         // This order is necessary. A write that begins between the two reads has a later time than `sent`.
         let sent = self.sent.load(Ordering::SeqCst);
-        Time(sent.min(self.turn(name).begun_behind.load(Ordering::SeqCst)))
+        let object = self.hasher.hash_one(name);
+        let turn = find(&self.list(object), object);
+        Time(sent.min(turn.map_or(NONE, |turn| turn.begun_behind.load(Ordering::SeqCst))))
     }
+}
+
+fn find(turns: &Turns, object: u64) -> Option<Arc<Turn>> {
+    turns.iter().find(|(other, _)| *other == object)?.1.upgrade()
 }

@@ -91,7 +91,7 @@ async fn a_quorum_of_all_includes_the_removal_of_index_entries() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn resolving_an_unknown_outcome_does_not_delay_objects_that_share_a_lock() {
+async fn resolving_an_unknown_outcome_does_not_delay_other_objects() {
     let (network, east, _west) = two(&[Counters, Maps], true, false).await;
     east.link.controls().timeouts = Timeouts::Objects;
     assert_eq!(try_add(&east, Counters, "k", 1).await.body["code"], "uncertain");
@@ -99,8 +99,23 @@ async fn resolving_an_unknown_outcome_does_not_delay_objects_that_share_a_lock()
     tokio::join!(add(&east, Counters, "k", 2), async {
         sleep(Duration::from_millis(LATENCY_MS.start)).await;
         let before = network.now();
-        // The store has 64 locks.
+
         for key in 0..300 {
+            add(&east, Maps, &key.to_string(), 1).await;
+        }
+        assert_eq!(network.now(), before);
+    });
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_conditional_write_does_not_delay_other_objects() {
+    let (network, east, _west) = two(&[Maps], true, false).await;
+    network.state().remote_read_time = Duration::from_secs(2);
+    let (path, body) = (Maps.key("k"), json!({"require": [{"exists": false}], "update": {"n_counter": 1}}));
+    tokio::join!(east.request("POST", &path, None, &body), async {
+        sleep(Duration::from_millis(700)).await;
+        let before = network.now();
+        for key in 0..1000 {
             add(&east, Maps, &key.to_string(), 1).await;
         }
         assert_eq!(network.now(), before);
