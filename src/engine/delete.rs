@@ -130,12 +130,9 @@ impl<'a> ValidDelete<'a> {
         inner.check_lookup(&name.bucket, name.key.len())?;
         // What is removed depends on what was read, so both must meet.
         let demand = inner.demand(write.level(inner, props).at_least_majority(), write.timeout);
-        // A concurrent conditional update would survive the delete without the map's deadline. A partition stops such updates.
-        let guards_deadline = engine.is_shared()
-            && inner.expiry(props).register().is_some()
-            && engine.datacenters().is_none_or(|datacenters| datacenters.status().unreachable.is_empty());
-        let demand =
-            Demand { is_conditional: guarantees.is_conditional() || condition.is_some() || guards_deadline, ..demand };
+        let is_conditional =
+            guarantees.is_conditional() || condition.is_some() || inner.must_claim_to_remove(&inner.expiry(props));
+        let demand = Demand { is_conditional, ..demand };
 
         Ok(Some(Self { engine, name, props, context, fetched: None, condition, read, write, guarantees, demand }))
     }

@@ -156,6 +156,16 @@ impl Inner {
         .await
     }
 
+    /// Whether the removal of an object must exclude the conditional updates of other servers. Such an update would
+    /// survive without the map's deadline, and never expire. During a partition, conditional updates are refused.
+    pub(super) fn must_claim_to_remove(&self, expiry: &Expiry) -> bool {
+        let abilities = self.store.abilities();
+        // Only a shared store recovers the writes of other servers.
+        expiry.register().is_some()
+            && abilities.recovery.is_some()
+            && abilities.datacenters.is_none_or(|datacenters| datacenters.status().unreachable.is_empty())
+    }
+
     /// Removes an object if it has been expired for longer than `margin`. The caller holds a permit for it. Returns
     /// `false` instead if another datacenter could have renewed the object since the caller `consulted` it.
     pub(super) async fn remove_expired(
@@ -165,9 +175,8 @@ impl Inner {
         consulted: Time,
         demand: Demand,
     ) -> Result<bool, EngineError> {
-        // The removal excludes conditional updates by servers whose clocks are behind. Such an update would survive
-        // without the register, and never expire.
-        let is_conditional = demand.is_conditional && expiry.register().is_some();
+        // A server whose clock is behind may still update the map, unless the margin has passed too.
+        let is_conditional = margin.is_zero() && self.must_claim_to_remove(expiry);
         // What is removed depends on what was read, so both must meet.
         let demand = Demand { level: demand.level.at_least_majority(), is_conditional: false, ..demand };
         // Where an age costs less than the object, it comes first.

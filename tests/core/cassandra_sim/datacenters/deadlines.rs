@@ -67,22 +67,26 @@ async fn a_deadline_that_one_side_extends_during_a_partition_holds_on_both() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn conditional_updates_by_servers_with_different_clocks_leave_no_map_behind() {
+async fn a_conditional_update_does_not_survive_an_expiry_on_a_server_whose_clock_is_ahead() {
     let (network, behind, _west) = two().await;
     use_deadlines(&behind).await.unwrap();
     network.state().clocks_ahead[EAST] = Duration::from_millis(900);
     let ahead = Server::start(&network, EAST, true).await.unwrap();
     ahead.link.controls().write_delay = Duration::from_millis(200);
-    for lag_ms in (0..700).step_by(50) {
-        let (key, deadline) = (lag_ms.to_string(), Duration::from_secs((EPOCH + network.now()).as_secs() + 3));
+    let touch = json!({"require": [{"exists": true}], "update": {"n_counter": 1}});
+    // Both requests remove the expired map, and are then refused.
+    let requests = [(touch.clone(), 412), (json!({"remove": "absent_counter"}), 409)];
+    for (lag_ms, (request, status)) in (0..700).step_by(50).flat_map(|lag| requests.iter().map(move |it| (lag, it))) {
+        let key = format!("{lag_ms}-{status}");
+        let deadline = Duration::from_secs((EPOCH + network.now()).as_secs() + 3);
         assert_eq!(post(&behind, &key, json!({"update": {"until_register": deadline.as_secs()}})).await, 204);
         // Only one server sees that the map has expired.
         sleep(deadline - EPOCH - network.now() - Duration::from_millis(890)).await;
-        let touch = async |server: &Server, after_ms| {
-            sleep(Duration::from_millis(after_ms)).await;
-            post(server, &key, json!({"require": [{"exists": true}], "update": {"n_counter": 1}})).await
+        let late_touch = async {
+            sleep(Duration::from_millis(lag_ms)).await;
+            post(&behind, &key, touch.clone()).await
         };
-        assert_eq!(tokio::join!(touch(&ahead, 0), touch(&behind, lag_ms)).0, 412, "{key}");
+        assert_eq!(tokio::join!(post(&ahead, &key, request.clone()), late_touch).0, *status, "{key}");
         assert_eq!(ahead.get(&Maps.key(&key)).await.status, 404);
     }
 }
