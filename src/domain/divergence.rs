@@ -14,6 +14,13 @@ pub(crate) struct Divergence {
     has_different_retry: bool,
 }
 
+/// Whether each log [marks its replacements](mark_replacement).
+#[derive(Clone, Copy, Default)]
+pub(crate) struct ReplacementMarks {
+    pub(crate) stranded: bool,
+    pub(crate) primary: bool,
+}
+
 /// What one server did to a data type.
 #[derive(Default)]
 struct Side {
@@ -21,6 +28,7 @@ struct Side {
     has_updated: bool,
     has_deleted: bool,
     has_expired: bool,
+    has_changed_counter: bool,
     /// The actor of the first replacement that changed a counter.
     replaced_by: Option<ActorId>,
 }
@@ -32,6 +40,7 @@ impl Side {
         self.has_updated |= is_update;
         self.has_deleted |= delta.removes_data_type() && !is_update;
         self.has_expired |= delta.is_expiry();
+        self.has_changed_counter |= changes_counter(delta);
         let mark = delta.floors.iter().find(|floor| floor.target == replacement_mark());
         self.replaced_by = self.replaced_by.or(mark.and_then(|floor| Some(floor.context.entries().first()?.0)));
     }
@@ -57,6 +66,17 @@ impl Divergence {
         self.primary.add(delta);
     }
 
+    /// Whether both servers may have replaced the object, given which of their logs mark replacements.
+    pub(crate) fn may_be_replaced_twice(&self, marks: ReplacementMarks) -> bool {
+        let may_be_replaced = |side: &Side, has_marks: bool| match has_marks {
+            true => side.replaced_by.is_some(),
+            false => side.has_changed_counter,
+        };
+        !(marks.stranded && marks.primary)
+            && may_be_replaced(&self.stranded, marks.stranded)
+            && may_be_replaced(&self.primary, marks.primary)
+    }
+
     pub(crate) fn conflict(&self, has_deadlines: bool) -> Option<Unmergeable> {
         let Self { stranded, primary, has_different_retry } = self;
         // An earlier merge may have brought the stranded replacement itself to the primary.
@@ -75,10 +95,14 @@ impl Divergence {
 
 /// Marks the delta of a map replacement if it changes a counter. Merging two such deltas would add up their differences.
 pub(crate) fn mark_replacement(delta: &mut Delta) {
-    if delta.puts.iter().any(|cell| cell.key.element == Element::Counter) {
+    if changes_counter(delta) {
         let context = [Dot { actor: delta.dot.actor, time: Time(1) }].into_iter().collect();
         delta.floors.push(Floor { target: replacement_mark(), context });
     }
+}
+
+fn changes_counter(delta: &Delta) -> bool {
+    delta.puts.iter().any(|cell| cell.key.element == Element::Counter)
 }
 
 /// The root never has a register, so a floor there removes nothing, and earlier releases can apply it.

@@ -13,7 +13,6 @@ use crate::domain::context::CausalContext;
 use crate::domain::datatype::Operation;
 use crate::domain::datatype::update::{self, Request};
 use crate::domain::delta::Delta;
-use crate::domain::divergence;
 use crate::domain::dot::{ActorId, Dot, Time};
 use crate::domain::expiry::{self, Version};
 use crate::domain::hll::{Registers, Sketch};
@@ -214,9 +213,7 @@ impl Engine {
                 *empty = sketch.pack();
             }
         }
-        if !self.is_shared() {
-            divergence::mark_replacement(&mut delta);
-        }
+        self.mark_replacement(&mut delta);
         Ok(delta)
     }
 

@@ -9,6 +9,7 @@ use super::import::ledger::Topic;
 use super::{Engine, EngineError};
 use crate::domain::cell::{Cell, Path};
 use crate::domain::delta::Delta;
+use crate::domain::divergence;
 use crate::domain::dot::Time;
 use crate::domain::idempotency::UsedKey;
 use crate::domain::key::{LEDGER_TYPE, ObjectName};
@@ -19,6 +20,13 @@ use crate::support::fault;
 use crate::support::receipt::{Receipt, StoreError};
 
 impl Engine {
+    /// Lets a later merge recognize a replacement. A shared store has no log that could be merged.
+    pub(super) fn mark_replacement(&self, delta: &mut Delta) {
+        if !self.is_shared() {
+            divergence::mark_replacement(delta);
+        }
+    }
+
     /// Why no write to this bucket type can be merged, if so.
     pub(crate) fn unmergeable_type(&self, name: &[u8]) -> Option<Unmergeable> {
         match self.buckets().type_props(name) {

@@ -20,7 +20,6 @@ use crate::domain::datatype::update::{Request, resolve_with};
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
 use crate::domain::datatype::{DataType, Operation, overwrite};
 use crate::domain::delta::Delta;
-use crate::domain::divergence;
 use crate::domain::expiry::Expiry;
 use crate::domain::key::ObjectName;
 use crate::domain::precondition::Unmet;
@@ -331,9 +330,8 @@ impl<'a> ValidUpdate<'a> {
                 return self.resolve_on_missing(operation, context);
             }
             let mut delta = self.resolve(operation, context, seen)?;
-            // A shared store has no log that could be merged.
-            if self.guarantees.replaces_value && !self.engine.is_shared() {
-                divergence::mark_replacement(&mut delta);
+            if self.guarantees.replaces_value {
+                self.engine.mark_replacement(&mut delta);
             }
             Ok(Some(delta))
         };

@@ -48,9 +48,17 @@ impl MergeArgs {
     }
 
     fn outcome(&self, summary: &MergeSummary) -> Outcome {
-        let (&MergeSummary { merged, present, skipped, has_gap, was_dismissed }, history) = (summary, self.history);
+        let &MergeSummary { merged, present, skipped, has_gap, was_dismissed, has_keys_to_check } = summary;
+        let history = self.history;
         if merged > 0 {
             warn("conditions are not checked again, so merged writes can break a limit that each server enforced");
+        }
+        if has_keys_to_check {
+            warn(
+                "the log of Ombak 0.4.0 does not distinguish replacements from updates. If both servers have replaced a \
+                 key marked `check`, with a PUT or an import, the merge adds up their changes to its counters: replace \
+                 that key again after the merge",
+            );
         }
         if was_dismissed {
             warn("writes that were merged or dismissed earlier are left out: `ombak restore --history` can read them");

@@ -20,6 +20,9 @@ pub(super) struct Record {
     pub(super) place: Place,
     /// A primary that was silent when this history began, and that this history could not replace automatically.
     pub(super) challenge: Option<Challenge>,
+    /// False if the history began under 0.4.0 or earlier, whose log does not distinguish replacements from updates.
+    #[serde(default)]
+    pub(super) marks_replacements: bool,
 }
 
 /// Why a history began.
@@ -117,19 +120,23 @@ pub(super) struct Source {
     pub(super) rollback: Option<Rollback>,
     /// Set if a promotion has already decided it.
     pub(super) place: Option<Place>,
+    /// As in [`Record`].
+    #[serde(default)]
+    pub(super) marks_replacements: bool,
 }
 
 impl Source {
     pub(super) fn new(reason: Reason) -> Self {
         let (began, parent, start, continues, rollback, place) = Default::default();
-        Self { reason, began, parent, start, continues, is_damaged: false, rollback, place }
+        Self { reason, began, parent, start, continues, is_damaged: false, rollback, place, marks_replacements: true }
     }
 }
 
 impl Record {
     /// A record without a parent.
     pub(super) fn new(reason: Reason, origin: &str, began: Moment, place: Place) -> Self {
-        Self { reason, origin: origin.to_owned(), began, parent: None, start: None, place, challenge: None }
+        let (parent, start, challenge, marks_replacements) = Default::default();
+        Self { reason, origin: origin.to_owned(), began, parent, start, place, challenge, marks_replacements }
     }
 }
 

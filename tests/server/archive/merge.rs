@@ -484,6 +484,27 @@ fn the_differences_of_two_replacements_do_not_add_up() {
 }
 
 #[test]
+fn keys_that_an_earlier_release_may_have_replaced_are_listed() {
+    let fork = Fork::after(&[], |_| ());
+    ["replaced", "updated"].into_iter().for_each(|name| add(&fork.loser, name, None, 1));
+    add(&fork.winner, "updated", None, 1);
+    let body = r#"{"value":{"n_counter":5}}"#;
+    assert_eq!(Client::of(&fork.winner).send("PUT", &key("maps", "replaced"), &[], body).0, 204);
+    fork.resolve();
+    assert!(!succeeded(fork.merge(&["--dry-run"])).contains("check\t"));
+
+    let path = fork.site.pieces.join(&fork.history).join("marks/history");
+    let mut record: Json = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+    record.as_object_mut().unwrap().remove("marks_replacements");
+    std::fs::write(path, record.to_string()).unwrap();
+    for options in [&["--dry-run"][..], &[]] {
+        let printed = succeeded(fork.merge(options));
+        assert!(printed.contains("check\tmaps/b\treplaced") && printed.contains("replace that key again"), "{printed}");
+        assert!(!printed.contains("check\tmaps/b\tupdated"), "{printed}");
+    }
+}
+
+#[test]
 fn a_counter_that_both_servers_have_imported_is_not_doubled() {
     let fork = Fork::after(&[], |server| add(server, "k", None, 100));
     let file = tempfile::NamedTempFile::new().unwrap();

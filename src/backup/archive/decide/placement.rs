@@ -138,7 +138,7 @@ impl Placement {
     }
 
     fn record(&self, tree: &Tree, place: Place) -> Record {
-        let Source { reason, began, parent, start, .. } = self.source;
+        let Source { reason, began, parent, start, marks_replacements, .. } = self.source;
         let is_first = reason == Reason::Empty && !tree.nodes().any(Node::may_have_data);
         // The clocks of two hosts may differ, and `--at` needs the histories of a line in order.
         let earlier = tree.members(place.line).filter(|node| node.place().rank < place.rank);
@@ -146,7 +146,8 @@ impl Placement {
         // `Tree::rivals` needs the lines themselves in order.
         let roots = tree.nodes().filter(|node| place == Place::root(self.id) && node.place() == Place::root(node.id));
         let began = roots.map(|node| Moment(node.record.began.0.saturating_add(1))).fold(began, Moment::max);
-        let record = Record::new(if is_first { Reason::New } else { reason }, &self.origin, began, place);
+        let reason = if is_first { Reason::New } else { reason };
+        let record = Record { marks_replacements, ..Record::new(reason, &self.origin, began, place) };
         if self.parent(tree).is_some() { Record { parent, start, ..record } } else { record }
     }
 }

@@ -84,7 +84,7 @@ impl Merge<'_> {
         for round in rounds(&log.leg) {
             upload_backlog(server).await?;
             let (concurrent, is_complete) = concurrent_log(storage, tree, own, node).await?;
-            let overlap = Overlap::find(&earlier, &round, &concurrent, is_complete).await?;
+            let overlap = Overlap::find(tree, &earlier, &round, &concurrent, is_complete).await?;
             let mut writes = round.writes();
             while let Some((position, _, entry)) = writes.next().await? {
                 writer.merge(position, entry, &overlap).await?;

@@ -6,9 +6,10 @@ use std::hash::{BuildHasher, RandomState};
 
 use crate::backup::archive::error::ArchiveError;
 use crate::backup::archive::plan::Leg;
+use crate::backup::archive::tree::Tree;
 use crate::domain::cell::Path;
 use crate::domain::delta::Delta;
-use crate::domain::divergence::Divergence;
+use crate::domain::divergence::{Divergence, ReplacementMarks};
 use crate::domain::idempotency::{KeyId, UsedKey};
 use crate::domain::key::ObjectName;
 use crate::domain::stranded::{KeyUse, Unmergeable};
@@ -21,6 +22,7 @@ pub(super) struct Overlap {
     objects: HashMap<u64, Divergence>,
     hasher: RandomState,
     is_complete: bool,
+    marks: ReplacementMarks,
 }
 
 /// The first stranded write with a key.
@@ -35,12 +37,15 @@ struct FirstUse {
 impl Overlap {
     /// `earlier` is the stranded log before `round`. `is_complete` tells whether `concurrent` has no gaps.
     pub(super) async fn find(
+        tree: &Tree,
         earlier: &[Leg],
         round: &Leg,
         concurrent: &[Leg],
         is_complete: bool,
     ) -> Result<Self, ArchiveError> {
-        let mut found = Self { is_complete, ..Self::default() };
+        let has_marks = |leg: &Leg| tree.node(leg.history.id).is_some_and(|node| node.record.marks_replacements);
+        let marks = ReplacementMarks { stranded: has_marks(round), primary: concurrent.iter().all(has_marks) };
+        let mut found = Self { is_complete, marks, ..Self::default() };
         visit(std::slice::from_ref(round), |position, key, name, delta| {
             found.objects.entry(found.hasher.hash_one(name)).or_default().add_stranded(delta);
             let (key, fields_hash) = (found.key_for(position, key, delta), fields_hash(&found.hasher, delta));
@@ -82,6 +87,10 @@ impl Overlap {
     pub(super) fn use_of(&self, key: UsedKey) -> KeyUse {
         let unused = if self.is_complete { KeyUse::Unused } else { KeyUse::Unknown };
         self.keys.get(&key.id).and_then(|first| first.on_primary).map_or(unused, KeyUse::Used)
+    }
+
+    pub(super) fn may_be_replaced_twice(&self, name: &ObjectName) -> bool {
+        self.objects.get(&self.hasher.hash_one(name)).is_some_and(|object| object.may_be_replaced_twice(self.marks))
     }
 
     pub(super) fn conflict(&self, name: &ObjectName, has_deadlines: bool) -> Option<Unmergeable> {

@@ -34,6 +34,8 @@ pub(crate) struct MergeSummary {
     pub(crate) has_gap: bool,
     /// Whether earlier writes were merged or dismissed, and are therefore not counted.
     pub(crate) was_dismissed: bool,
+    /// Whether keys were listed whose counters are wrong if both servers have replaced them.
+    pub(crate) has_keys_to_check: bool,
 }
 
 impl MergeSummary {
@@ -159,7 +161,12 @@ impl<'a> Writer<'a> {
         }
         let outcome = self.apply(&name, &name, &write, overlap.use_of(key)).await?;
         let bucket = format!("{}/{}", printable::line(&bucket.bucket_type), printable::line(&bucket.bucket));
-        self.note(outcome, [bucket, printable::line(&name.key)]).await;
+        let key = printable::line(&name.key);
+        if outcome == Outcome::Merged && overlap.may_be_replaced_twice(&name) {
+            self.summary.has_keys_to_check = true;
+            self.list(format!("check\t{bucket}\t{key}\tboth servers have changed counters")).await;
+        }
+        self.note(outcome, [bucket, key]).await;
         Ok(())
     }
 
@@ -225,12 +232,16 @@ impl<'a> Writer<'a> {
             Outcome::Skipped(reason) => (&mut self.summary.skipped, Some(format!("skip\t{bucket}\t{key}\t{reason}"))),
         };
         *count += 1;
+        if let Some(line) = line {
+            self.list(line).await;
+        }
+    }
+
+    async fn list(&mut self, line: String) {
         if self.listed.len() >= REMEMBERED_LINES_MAX {
             self.listed.clear();
         }
-        if let Some(line) = line
-            && self.listed.insert(self.listed.hasher().hash_one(&line))
-        {
+        if self.listed.insert(self.listed.hasher().hash_one(&line)) {
             // Without a receiver, the merge is about to be cancelled.
             drop(self.lines.send(line).await);
         }
