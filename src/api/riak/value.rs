@@ -9,6 +9,7 @@ use crate::api::pbc::message::generated::DtFetchResp;
 use crate::api::pbc::message::generated::dt_fetch_resp::DataType as TypeNumber;
 use crate::api::pbc::message::map_op::field_type;
 use crate::api::pbc::message::value::{EncodedReply, EncodedValue, ValueEncoder, ValueReply, ValueTooLarge};
+use crate::domain::cell::FieldKind;
 use crate::domain::content::Content;
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::{Full, Part, ValueSink};
@@ -82,10 +83,14 @@ impl ValueSink for ReplyValue {
             Part::Register(value) => encoder.register(value.map(|value| &value[..])),
             Part::Flag(enabled) => encoder.flag(enabled),
             Part::Hll(estimate) => encoder.hll(estimate),
-            Part::FieldStart(field) => encoder.begin_field(&field.name, field_type(field.kind)),
+            Part::FieldStart(field) => return self.take_field_start(&field.name, field.kind),
             Part::FieldEnd => encoder.end_field(),
         };
         taken.map_err(|ValueTooLarge| Full)
+    }
+
+    fn take_field_start(&mut self, name: &[u8], kind: FieldKind) -> Result<(), Full> {
+        self.encoder.begin_entry(name, field_type(kind)).map_err(|ValueTooLarge| Full)
     }
 
     fn take_member(&mut self, member: &[u8]) -> Result<(), Full> {

@@ -15,7 +15,7 @@ impl MapOp {
     /// # Errors
     /// When the operation is malformed, is nested too deep, or has a layout that is not accepted.
     pub fn interpret(&self, options: MapOpOptions) -> Result<MapOpInterpretation, MapOpError> {
-        let (operation, detected) = self.to_operation(options)?;
+        let (operation, detected) = self.clone().into_operation(options)?;
         Ok(MapOpInterpretation { operation: convert(operation, self)?, remember: detected.or(options.remembered) })
     }
 }

@@ -25,7 +25,7 @@ impl Request {
             Code::DtUpdateReq => decode_required(code, payload).map(Self::DtUpdate),
             Code::RpbSetBucketReq => decode_required(code, payload).map(Self::SetBucket),
             Code::RpbSetBucketTypeReq => decode_required(code, payload).map(Self::SetBucketType),
-            _ => Self::from_decoded(DecodedRequest::decode(code, payload)?).ok_or(unknown),
+            _ => Self::from_decoded(DecodedRequest::decode(code, &payload)?).ok_or(unknown),
         }
     }
 

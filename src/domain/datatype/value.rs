@@ -58,6 +58,15 @@ pub trait ValueSink {
     fn take_member(&mut self, member: &[u8]) -> Result<(), Full> {
         self.take(Part::Member(&Bytes::copy_from_slice(member)))
     }
+
+    /// Like [`take_member`](Self::take_member), for the [start of a field](Part::FieldStart).
+    ///
+    /// # Errors
+    /// When there is no room for it.
+    #[doc(hidden)]
+    fn take_field_start(&mut self, name: &[u8], kind: FieldKind) -> Result<(), Full> {
+        self.take(Part::FieldStart(&FieldName { name: Bytes::copy_from_slice(name), kind }))
+    }
 }
 
 /// The type of a value: that of an object, or that of a field of a map.
@@ -219,11 +228,11 @@ impl<'a, S: ValueSink + ?Sized> Folder<'a, S> {
     ///
     /// A store that keeps cells as a tree calls this and [`end_field`](Self::end_field) instead of passing paths.
     #[inline(always)]
-    pub(crate) fn begin_field(&mut self, field: &FieldName, has_presence: bool) -> Result<bool, Full> {
+    pub(crate) fn begin_field(&mut self, name: &[u8], kind: FieldKind, has_presence: bool) -> Result<bool, Full> {
         if has_presence {
-            self.new_bytes += 4 * PART_BYTES + field.name.len();
-            self.sink.take(Part::FieldStart(field))?;
-            self.shown = Shown::of_field(field.kind);
+            self.new_bytes += 4 * PART_BYTES + name.len();
+            self.sink.take_field_start(name, kind)?;
+            self.shown = Shown::of_field(kind);
         }
         Ok(has_presence)
     }
@@ -262,7 +271,7 @@ impl<'a, S: ValueSink + ?Sized> Folder<'a, S> {
         match &fields[common..] {
             [] => {}
             // The presence is the first cell of a field.
-            [field] if self.begin_field(field, is_presence)? => {
+            [field] if self.begin_field(&field.name, field.kind, is_presence)? => {
                 (self.open, self.open_count) = (path.clone(), fields.len());
             }
             _ => {

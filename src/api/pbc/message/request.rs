@@ -61,7 +61,26 @@ pub struct Place<'a> {
 impl DecodedRequest {
     /// Decodes a payload. As in Riak, required fields may be missing, so the handlers check for them. The payload of a
     /// request without fields is ignored.
-    pub(crate) fn decode(code: Code, payload: Bytes) -> Result<Self, MessageError> {
+    pub(crate) fn decode(code: Code, payload: &Bytes) -> Result<Self, MessageError> {
+        // If a fast decoder fails, the generated one names the malformed field.
+        match code {
+            Code::DtFetchReq
+                if !payload.is_empty()
+                    && let Ok(request) = update::decode_fetch(payload) =>
+            {
+                Ok(Self::DtFetch(request))
+            }
+            Code::DtUpdateReq
+                if !payload.is_empty()
+                    && let Ok(request) = update::decode(payload) =>
+            {
+                Ok(Self::DtUpdate(request))
+            }
+            _ => Self::decode_generated(code, payload.clone()),
+        }
+    }
+
+    fn decode_generated(code: Code, payload: Bytes) -> Result<Self, MessageError> {
         Ok(match code {
             Code::RpbPingReq => Self::Ping,
             Code::RpbGetClientIdReq => Self::GetClientId,
@@ -69,15 +88,8 @@ impl DecodedRequest {
             Code::RpbGetServerInfoReq => Self::GetServerInfo,
             Code::RpbStartTls => Self::StartTls,
 
-            Code::DtFetchReq => Self::DtFetch(match update::decode_fetch(&payload) {
-                Ok(request) if !payload.is_empty() => request,
-                _ => decode_required(code, payload)?,
-            }),
-            Code::DtUpdateReq => Self::DtUpdate(match update::decode(&payload) {
-                Ok(request) if !payload.is_empty() => request,
-                // The generated decoder names the malformed field.
-                _ => decode_required(code, payload)?,
-            }),
+            Code::DtFetchReq => Self::DtFetch(decode_required(code, payload)?),
+            Code::DtUpdateReq => Self::DtUpdate(decode_required(code, payload)?),
             Code::RpbCounterGetReq => Self::CounterGet(decode_required(code, payload)?),
             Code::RpbCounterUpdateReq => Self::CounterUpdate(decode_required(code, payload)?),
 

@@ -9,44 +9,63 @@ use super::generated::extended::DtUpdateReq;
 use super::generated::{DtFetchReq, DtOp};
 
 pub(super) fn decode(frame: &Bytes) -> Result<Box<DtUpdateReq>, DecodeError> {
-    let (mut request, mut rest) = (Box::<DtUpdateReq>::default(), &frame[..]);
-    while !rest.is_empty() {
-        let (field, encoded) = Field::take_with_encoding(&mut rest)?;
-        match field.number {
-            1 => request.bucket = Some(frame.slice_ref(field.bytes()?)),
-            2 => request.key = Some(frame.slice_ref(field.bytes()?)),
-            3 => request.r#type = Some(frame.slice_ref(field.bytes()?)),
-            5 => merge_op(request.op.get_or_insert_default(), frame, field.bytes()?)?,
-            _ => request.merge(frame.slice_ref(encoded))?,
-        }
-    }
+    let mut request = Box::<DtUpdateReq>::default();
+    merge(
+        &mut *request,
+        frame,
+        frame,
+        #[inline(always)]
+        |request, field| match field.number {
+            5 => merge_op(request.op.get_or_insert_default(), frame, field.bytes()?).map(|()| true),
+            _ => take_name([&mut request.bucket, &mut request.key, &mut request.r#type], frame, field),
+        },
+    )?;
     Ok(request)
 }
 
 #[inline]
 pub(super) fn decode_fetch(frame: &Bytes) -> Result<DtFetchReq, DecodeError> {
-    let (mut request, mut rest) = (DtFetchReq::default(), &frame[..]);
-    while !rest.is_empty() {
-        let (field, encoded) = Field::take_with_encoding(&mut rest)?;
-        match field.number {
-            1 => request.bucket = Some(frame.slice_ref(field.bytes()?)),
-            2 => request.key = Some(frame.slice_ref(field.bytes()?)),
-            3 => request.r#type = Some(frame.slice_ref(field.bytes()?)),
-            _ => request.merge(frame.slice_ref(encoded))?,
-        }
-    }
+    let mut request = DtFetchReq::default();
+    merge(
+        &mut request,
+        frame,
+        frame,
+        #[inline(always)]
+        |request, field| take_name([&mut request.bucket, &mut request.key, &mut request.r#type], frame, field),
+    )?;
     Ok(request)
 }
 
-fn merge_op(op: &mut DtOp, frame: &Bytes, mut rest: &[u8]) -> Result<(), DecodeError> {
+fn merge_op(op: &mut DtOp, frame: &Bytes, encoded: &[u8]) -> Result<(), DecodeError> {
+    merge(op, frame, encoded, |op, field| match field.number {
+        3 => op.map_op.get_or_insert_default().merge_part(frame, field.bytes()?).map(|()| true),
+        _ => Ok(false),
+    })
+}
+
+/// Offers each field to `take`. If `take` returns false, the generated decoder gets the field.
+#[inline(always)]
+fn merge<M: Message>(
+    message: &mut M,
+    frame: &Bytes,
+    mut rest: &[u8],
+    take: impl Fn(&mut M, Field<'_>) -> Result<bool, DecodeError>,
+) -> Result<(), DecodeError> {
     while !rest.is_empty() {
         let (field, encoded) = Field::take_with_encoding(&mut rest)?;
-        match field.number {
-            3 => op.map_op.get_or_insert_default().merge_part(frame, field.bytes()?)?,
-            _ => op.merge(frame.slice_ref(encoded))?,
+        if !take(message, field)? {
+            message.merge(frame.slice_ref(encoded))?;
         }
     }
     Ok(())
+}
+
+/// Both requests have the object's names in fields 1 to 3.
+#[inline(always)]
+fn take_name(mut names: [&mut Option<Bytes>; 3], frame: &Bytes, field: Field<'_>) -> Result<bool, DecodeError> {
+    let Some(name) = names.get_mut(field.number as usize - 1) else { return Ok(false) };
+    **name = Some(frame.slice_ref(field.bytes()?));
+    Ok(true)
 }
 
 #[cfg(test)]

@@ -128,12 +128,16 @@ impl ValueEncoder {
     /// # Errors
     /// When the value is too large for the reply.
     pub fn begin_field(&mut self, name: &Bytes, kind: MapFieldType) -> Result<(), ValueTooLarge> {
+        self.begin_entry(name, kind)
+    }
+
+    pub(crate) fn begin_entry(&mut self, name: &[u8], kind: MapFieldType) -> Result<(), ValueTooLarge> {
         let number = self.number(|numbers| numbers.map, ENTRY_MAP);
         self.begin(number);
         self.encoded.push(0);
         self.entries.push(self.encoded.len());
-        // The type and its key have a byte each.
-        let field_bytes = prost::encoding::bytes::encoded_len(FIELD_NAME, name) + 2;
+        // The type and both keys have a byte each.
+        let field_bytes = encoded_len_varint(name.len() as u64) + name.len() + 3;
         self.begin(ENTRY_FIELD);
         self.varint(field_bytes);
         self.bytes(FIELD_NAME, name)?;
@@ -231,7 +235,13 @@ impl EncodedReply {
     pub fn fetch(reply: &DtFetchResp, value: EncodedValue) -> Self {
         debug_assert_eq!(value.reply, ValueReply::Fetch);
         let mut head = Vec::with_capacity(reply.encoded_len() + 1 + encoded_len_varint(value.encoded.len() as u64));
-        reply.encode_raw(&mut head);
+        // The generated encoder would clone the context, which allocates its reference count.
+        if let Some(context) = &reply.context {
+            encode_key(1, WireType::LengthDelimited, &mut head);
+            encode_varint(context.len() as u64, &mut head);
+            head.extend_from_slice(context);
+        }
+        DtFetchResp { context: None, r#type: reply.r#type, value: reply.value.clone() }.encode_raw(&mut head);
         encode_key(3, WireType::LengthDelimited, &mut head);
         encode_varint(value.encoded.len() as u64, &mut head);
         Self { code: Code::DtFetchResp, head: head.into(), value: value.encoded }

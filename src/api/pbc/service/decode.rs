@@ -18,7 +18,7 @@ pub(super) async fn decode(
 ) -> Result<DecodedRequest, Refusal> {
     let elements = decode_aside(payload.len(), || elements(engine, code, payload))?;
     *turn = engine.turn_to_decode(elements).await?;
-    Ok(decode_aside(payload.len(), || DecodedRequest::decode(code, payload.clone()))?)
+    Ok(decode_aside(payload.len(), || DecodedRequest::decode(code, payload))?)
 }
 
 /// Counts the elements of a request, unless it has so many that the engine would refuse it.

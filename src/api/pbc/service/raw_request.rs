@@ -56,7 +56,7 @@ impl RawRequest {
     fn decoded(&self) -> Option<DecodedRequest> {
         let max = ELEMENTS_MAX_DEFAULT;
         let is_cheap = count_elements(self.code, &self.payload, max, max).is_ok_and(|elements| elements <= max);
-        is_cheap.then(|| DecodedRequest::decode(Code::from_number(self.code)?, self.payload.clone()).ok()).flatten()
+        is_cheap.then(|| DecodedRequest::decode(Code::from_number(self.code)?, &self.payload).ok()).flatten()
     }
 
     /// Logs an error according to its severity.

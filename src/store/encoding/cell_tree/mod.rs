@@ -221,7 +221,7 @@ impl CellTree {
                 FIELD => {
                     let (name, kind, inside) = entry.field().filter(|_| depth < DEPTH_MAX).ok_or(Stop::Damaged)?;
                     let has_presence = Entry::take(&mut { inside }).ok_or(Stop::Damaged)?.has_presence();
-                    if folder.begin_field(&FieldName { name: share(&self.stored, name), kind }, has_presence)? {
+                    if folder.begin_field(name, kind, has_presence)? {
                         self.fold_entries(actors, inside, depth + 1, folder)?;
                         folder.end_field()?;
                     }

@@ -39,8 +39,8 @@ impl MapOp {
     ///
     /// Field 3, or a `MapField` in field 2, identifies the preview layout. A `MapUpdate` in field 2 identifies the
     /// released layout. An operation with only field 1 could be either, so `options` decides.
-    pub(crate) fn to_operation(
-        &self,
+    pub(crate) fn into_operation(
+        self,
         options: MapOpOptions,
     ) -> Result<(MapOperation, Option<MapOpLayout>), MapOpError> {
         let mut reader = Reader { depth_max: options.depth_max, evidence: None };

@@ -1,5 +1,7 @@
 //! Parses map operations and detects their layout.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use prost::{DecodeError, Message};
 
@@ -12,6 +14,7 @@ use crate::api::pbc::message::generated::map_update::FlagOp;
 use crate::api::pbc::message::generated::{MapField, MapUpdate};
 use crate::domain::cell::{FieldKind, FieldName};
 use crate::domain::datatype::{FieldOperation, FieldUpdate, MapOperation, SetOperation};
+use crate::support::slices::{narrow, range_in};
 
 /// Parses an operation, and remembers the layout that its parts reveal.
 pub(super) struct Reader {
@@ -22,7 +25,7 @@ pub(super) struct Reader {
 impl Reader {
     /// Parses an operation at this depth. It returns the elements of field 1 as adds, since the layout is not known
     /// yet.
-    pub(super) fn map_op(&mut self, map_op: &MapOp, depth: usize) -> Result<MapOperation, MapOpError> {
+    pub(super) fn map_op(&mut self, map_op: MapOp, depth: usize) -> Result<MapOperation, MapOpError> {
         if depth > self.depth_max {
             return Err(MapOpError::TooDeep { depth_max: self.depth_max });
         }
@@ -32,27 +35,29 @@ impl Reader {
             let field = FieldParts::decode(element).map_err(|error| named::<MapField>(element, error))?;
             operation.adds.push(field_name(element, field)?);
         }
-        for element in &map_op.second {
+        for element in map_op.second {
             // At number 2, a `MapField` has a varint, and a `MapUpdate` has a message.
             let mut update = UpdateParts::default();
-            match update.merge(element) {
+            match update.merge(&element) {
                 Ok(()) => {
                     self.note(MapOpLayout::Released)?;
-                    operation.updates.push(self.update(element, &mut update, depth)?);
+                    let (name, parsed) = self.update(&element, &mut update, depth)?;
+                    operation.updates.push(FieldUpdate { name: narrow(element, name), operation: parsed });
                 }
                 Err(error) => {
-                    let field = FieldParts::decode(element).ok().filter(|field| field.kind.is_some());
-                    let field = field.ok_or_else(|| named::<MapUpdate>(element, error))?;
+                    let field = FieldParts::decode(&element).ok().filter(|field| field.kind.is_some());
+                    let field = field.ok_or_else(|| named::<MapUpdate>(&element, error))?;
                     self.note(MapOpLayout::Preview)?;
-                    operation.removes.push(field_name(element, field)?);
+                    operation.removes.push(field_name(&element, field)?);
                 }
             }
         }
-        for element in &map_op.third {
+        for element in map_op.third {
             self.note(MapOpLayout::Preview)?;
             let mut update = UpdateParts::default();
-            update.merge(element).map_err(|error| named::<MapUpdate>(element, error))?;
-            operation.updates.push(self.update(element, &mut update, depth)?);
+            update.merge(&element).map_err(|error| named::<MapUpdate>(&element, error))?;
+            let (name, parsed) = self.update(&element, &mut update, depth)?;
+            operation.updates.push(FieldUpdate { name: narrow(element, name), operation: parsed });
         }
         Ok(operation)
     }
@@ -64,16 +69,17 @@ impl Reader {
         }
     }
 
-    /// Parses the update of a field. Like Riak, it ignores operations for other types than the field's.
+    /// Parses the update of a field, and locates the field's name in the element. Like Riak, it ignores operations for
+    /// other types than the field's.
     #[inline(always)]
     fn update(
         &mut self,
         element: &Bytes,
         update: &mut UpdateParts<'_>,
         depth: usize,
-    ) -> Result<FieldUpdate, MapOpError> {
+    ) -> Result<(Range<usize>, FieldOperation), MapOpError> {
         let field = update.field.ok_or(MapOpDefect::FieldMissing)?;
-        let (name, kind) = name_and_type(element, field)?;
+        let (name, kind) = name_and_type(field)?;
         let missing = MapOpDefect::OperationMissing { kind };
         let operation = match kind {
             MapFieldType::Counter => FieldOperation::Counter(update.increment.ok_or(missing)?.unwrap_or(1)),
@@ -93,16 +99,16 @@ impl Reader {
             }
             MapFieldType::Map => {
                 let nested = update.map_op.take().ok_or(missing)?;
-                FieldOperation::Map(self.map_op(&nested, depth + 1)?)
+                FieldOperation::Map(self.map_op(*nested, depth + 1)?)
             }
         };
-        Ok(FieldUpdate { name, operation })
+        Ok((range_in(element, name), operation))
     }
 }
 
 fn field_name(element: &Bytes, field: FieldParts<'_>) -> Result<FieldName, MapOpDefect> {
-    let (name, wire_type) = name_and_type(element, field)?;
-    Ok(FieldName { name, kind: field_kind(wire_type) })
+    let (name, wire_type) = name_and_type(field)?;
+    Ok(FieldName { name: element.slice_ref(name), kind: field_kind(wire_type) })
 }
 
 pub(crate) fn field_kind(wire_type: MapFieldType) -> FieldKind {
@@ -116,11 +122,11 @@ pub(crate) fn field_kind(wire_type: MapFieldType) -> FieldKind {
 }
 
 #[inline]
-fn name_and_type(element: &Bytes, field: FieldParts<'_>) -> Result<(Bytes, MapFieldType), MapOpDefect> {
+fn name_and_type(field: FieldParts<'_>) -> Result<(&[u8], MapFieldType), MapOpDefect> {
     let name = field.name.ok_or(MapOpDefect::NameMissing)?;
     let number = field.kind.ok_or(MapOpDefect::TypeMissing)?;
     let kind = MapFieldType::try_from(number).map_err(|_| MapOpDefect::TypeUnknown { number })?;
-    Ok((element.slice_ref(name), kind))
+    Ok((name, kind))
 }
 
 /// The error of an element in the words of the generated decoder, which name the field.

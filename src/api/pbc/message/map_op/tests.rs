@@ -247,7 +247,7 @@ fn a_truncated_operation_is_an_error_unless_it_ends_between_elements() {
 
 #[test]
 fn a_counter_update_without_an_amount_adds_one() {
-    let (operation, _) = map_op("1209 0a05 0a0163 1001 1200").to_operation(AUTO).unwrap();
+    let (operation, _) = map_op("1209 0a05 0a0163 1001 1200").into_operation(AUTO).unwrap();
     assert_eq!(operation.updates[0].operation, super::FieldOperation::Counter(1));
 }
 

@@ -83,7 +83,7 @@ impl AnyMessage {
 
 fn shown_layout(code: Code, payload: &Bytes) -> Option<MapOpLayout> {
     let options = MapOpOptions { layout: MapOpLayoutOption::Auto, remembered: None, depth_max: DEPTH_MAX };
-    let (_, detected) = map_op(code, payload)?.to_operation(options).ok()?;
+    let (_, detected) = map_op(code, payload)?.into_operation(options).ok()?;
     detected
 }
 

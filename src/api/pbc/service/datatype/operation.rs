@@ -28,7 +28,7 @@ pub(super) fn operation(
         DtOp { set_op: Some(SetOp { adds, removes }), .. } => Operation::Set(SetOperation { adds, removes }),
         DtOp { hll_op: Some(op), .. } => Operation::Hll(op.adds),
         DtOp { gset_op: Some(op), .. } => Operation::GSet(op.adds),
-        DtOp { map_op: Some(op), .. } => Operation::Map(map_operation(service, state, &op, hints)?),
+        DtOp { map_op: Some(op), .. } => Operation::Map(map_operation(service, state, op, hints)?),
         _ => return Err(Defect::UpdateWithoutOperation.into()),
     })
 }
@@ -37,7 +37,7 @@ pub(super) fn operation(
 fn map_operation(
     service: &Service,
     state: &mut ClientState,
-    op: &MapOp,
+    op: MapOp,
     hints: LayoutHints,
 ) -> Result<MapOperation, Refusal> {
     let mut options = service.map_op_options(state);
@@ -49,10 +49,11 @@ fn map_operation(
         }
         options.layout = MapOpLayoutOption::Released;
     }
-    let (operation, detected) = op.to_operation(options)?;
+    let is_ambiguous = op.is_ambiguous();
+    let (operation, detected) = op.into_operation(options)?;
     state.map_op_layout = detected.or(state.map_op_layout);
 
-    let is_guessed = options.layout == MapOpLayoutOption::Auto && state.map_op_layout.is_none() && op.is_ambiguous();
+    let is_guessed = options.layout == MapOpLayoutOption::Auto && state.map_op_layout.is_none() && is_ambiguous;
     // Released clients send a context with their removes, so a context confirms the guess.
     if is_guessed && !hints.has_context {
         tally::note(Event::LayoutGuessed, 1);
