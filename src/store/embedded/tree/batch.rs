@@ -158,7 +158,7 @@ impl Batch {
             unread => Changes::with_bulks(self.changed, unread.unwrap_or_default()),
         };
         changes.last = self.last;
-        let tombstones = (!changes.rows.is_empty() || !changes.bulks.is_empty()).then(|| {
+        let tombstones = (changes.rows.values().any(Option::is_none) || !changes.bulks.is_empty()).then(|| {
             let mut deleted = changes.rows.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key);
             Box::new(
                 self.view.classify_deletes(&mut deleted, changes.bulks.iter().map(|bulk| bulk.counts.deleted).sum()),

@@ -98,6 +98,7 @@ impl<'a> Cursors<'a> {
     }
 
     /// Moves a cursor behind those that come before it.
+    #[inline(always)]
     fn sort_in(&mut self, mut at: usize) {
         while matches!(&self.cursors[at..], [moved, next, ..] if next.rank() < moved.rank()) {
             self.cursors.swap(at, at + 1);

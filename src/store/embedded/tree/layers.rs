@@ -427,10 +427,13 @@ impl TreeRows {
     /// than [`next`](Self::next). After a break or an error, the next call goes on with the following row.
     pub(crate) fn visit(&mut self, mut visit: impl FnMut(Borrowed<'_>, Borrowed<'_>) -> Flow) -> Flow {
         let mut count = 0;
-        let visited = self.visit_uncounted(|key, value| {
-            count += 1;
-            visit(key, value)
-        });
+        let visited = self.visit_uncounted(
+            #[inline(always)]
+            |key, value| {
+                count += 1;
+                visit(key, value)
+            },
+        );
         self.layers.counters.note_scanned(count);
         self.returned += count;
         visited

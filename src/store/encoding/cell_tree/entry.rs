@@ -26,6 +26,10 @@ const DETAIL_SHIFT: u8 = 4;
 /// The body begins with the index of the cell's actor. Otherwise that index is zero.
 const HAS_ACTOR: u8 = 0x80;
 
+const STRIDE_ENTRIES: usize = 8;
+/// A shorter list is searched entry by entry. The unit tests use strides in small trees too.
+const STRIDE_BYTES_MIN: usize = if cfg!(test) { 0 } else { 512 };
+
 /// The actors of an object as its header lists them. A tree ignores their times.
 pub(crate) type Actors = [(ActorId, Option<Time>)];
 
@@ -80,6 +84,13 @@ pub(super) fn seek<'a>(
     entries: &mut &'a [u8],
     compare: impl Fn(Entry<'a>) -> Option<Ordering>,
 ) -> Option<Option<(Entry<'a>, &'a [u8])>> {
+    // Skipping an entry costs much less than comparing it.
+    while entries.len() > STRIDE_BYTES_MIN
+        && let Some((last, after)) = stride(entries)
+        && compare(last)?.is_lt()
+    {
+        *entries = after;
+    }
     while !entries.is_empty() {
         let mut after = *entries;
         let entry = Entry::take(&mut after)?;
@@ -90,6 +101,15 @@ pub(super) fn seek<'a>(
         }
     }
     Some(None)
+}
+
+/// The last of the next [`STRIDE_ENTRIES`] entries, and the bytes after it. `None` if there are fewer.
+#[inline(never)]
+fn stride(mut entries: &[u8]) -> Option<(Entry<'_>, &[u8])> {
+    for _ in 1..STRIDE_ENTRIES {
+        Entry::take(&mut entries)?;
+    }
+    Some((Entry::take(&mut entries)?, entries))
 }
 
 impl<'a> Entry<'a> {
