@@ -1,6 +1,6 @@
 //! Decides whether the writes that two primaries made to one object can merge exactly (`archive-format.md#merging`).
 
-use super::cell::{CellKey, Element, Path};
+use super::cell::{CellKey, Element, FieldKind, Path};
 use super::delta::Delta;
 use super::dot::{ActorId, Dot, Time};
 use super::floor::{Floor, FloorTarget};
@@ -29,6 +29,8 @@ struct Side {
     has_deleted: bool,
     has_expired: bool,
     has_changed_counter: bool,
+    /// Whether a client has removed a counter, or a map that may contain one.
+    has_removed_counter: bool,
     /// The actor of the first replacement that changed a counter.
     replaced_by: Option<ActorId>,
 }
@@ -41,6 +43,7 @@ impl Side {
         self.has_deleted |= delta.removes_data_type() && !is_update;
         self.has_expired |= delta.is_expiry();
         self.has_changed_counter |= changes_counter(delta);
+        self.has_removed_counter |= !delta.is_expiry() && delta.floors.iter().any(may_remove_counter);
         let mark = delta.floors.iter().find(|floor| floor.target == replacement_mark());
         self.replaced_by = self.replaced_by.or(mark.and_then(|floor| Some(floor.context.entries().first()?.0)));
     }
@@ -63,28 +66,29 @@ impl Divergence {
             // Nothing is left to conflict with.
             self.stranded = Side::default();
         }
+        // Both servers have applied the removals of this write.
+        let has_removed_counter = self.primary.has_removed_counter;
         self.primary.add(delta);
+        self.primary.has_removed_counter = has_removed_counter;
     }
 
-    /// Whether both servers may have replaced the object, given which of their logs mark replacements.
-    pub(crate) fn may_be_replaced_twice(&self, marks: ReplacementMarks) -> bool {
-        let may_be_replaced = |side: &Side, has_marks: bool| match has_marks {
-            true => side.replaced_by.is_some(),
-            false => side.has_changed_counter,
-        };
-        !(marks.stranded && marks.primary)
-            && may_be_replaced(&self.stranded, marks.stranded)
-            && may_be_replaced(&self.primary, marks.primary)
+    /// A replacement writes the difference from a stored counter. That difference is wrong if the other server has
+    /// replaced or removed the counter. In a log without marks, any change of a counter may be a replacement.
+    pub(crate) fn has_replacement_conflict(&self, marks: ReplacementMarks) -> bool {
+        let Self { stranded, primary, .. } = self;
+        let by_stranded = stranded.replaced_by.is_some() || (!marks.stranded && stranded.has_changed_counter);
+        // An earlier merge may have brought the stranded replacement itself to the primary.
+        let by_primary = primary.replaced_by.is_some_and(|actor| Some(actor) != stranded.replaced_by)
+            || (!marks.primary && primary.has_changed_counter);
+        (by_stranded && (by_primary || primary.has_removed_counter)) || (by_primary && stranded.has_removed_counter)
     }
 
     pub(crate) fn conflict(&self, has_deadlines: bool) -> Option<Unmergeable> {
         let Self { stranded, primary, has_different_retry } = self;
-        // An earlier merge may have brought the stranded replacement itself to the primary.
-        let are_both_replaced = stranded.replaced_by.zip(primary.replaced_by).is_some_and(|(one, other)| one != other);
         let survives_delete =
             (stranded.has_updated && primary.has_deleted) || (primary.has_updated && stranded.has_deleted);
-        if *has_different_retry || are_both_replaced {
-            Some(Unmergeable::ReplacedTwice)
+        if *has_different_retry || self.has_replacement_conflict(ReplacementMarks { stranded: true, primary: true }) {
+            Some(Unmergeable::Replaced)
         } else if stranded.has_updated && primary.has_expired {
             Some(Unmergeable::Expired)
         } else {
@@ -93,7 +97,7 @@ impl Divergence {
     }
 }
 
-/// Marks the delta of a map replacement if it changes a counter. Merging two such deltas would add up their differences.
+/// Marks the delta of a map replacement if it changes a counter.
 pub(crate) fn mark_replacement(delta: &mut Delta) {
     if changes_counter(delta) {
         let context = [Dot { actor: delta.dot.actor, time: Time(1) }].into_iter().collect();
@@ -103,6 +107,11 @@ pub(crate) fn mark_replacement(delta: &mut Delta) {
 
 fn changes_counter(delta: &Delta) -> bool {
     delta.puts.iter().any(|cell| cell.key.element == Element::Counter)
+}
+
+fn may_remove_counter(floor: &Floor) -> bool {
+    let FloorTarget::Subtree(path) = &floor.target else { return false };
+    path.fields().last().is_none_or(|field| matches!(field.kind, FieldKind::Counter | FieldKind::Map))
 }
 
 /// The root never has a register, so a floor there removes nothing, and earlier releases can apply it.

@@ -69,8 +69,8 @@ pub(crate) enum Unmergeable {
     ImportedTwice,
     #[error("the write is too large for this store")]
     TooLarge,
-    #[error("both servers have replaced this map")]
-    ReplacedTwice,
+    #[error("one server has replaced this map, and the other has replaced or removed data in it")]
+    Replaced,
     #[error("one server has deleted this map and the other has updated it, so it could lose its deadline")]
     DeadlineDeleted,
     #[error("the object may have expired here since the write")]

@@ -75,9 +75,16 @@ impl Inner {
         if floors.is_empty() { Ok(None) } else { Ok(Some(Delta { dot: self.clock.draw()?, puts: Vec::new(), floors })) }
     }
 
+    /// The source of [`Engine::is_shared`], which is cheaper.
+    pub(super) fn is_shared(&self) -> bool {
+        self.store.abilities().recovery.is_some()
+    }
+
     /// Starts the task for the objects that are read later. `None` if no other server writes to the store.
     pub(super) fn start_late_races(self: &Arc<Self>) -> Option<Reaper> {
-        self.store.abilities().recovery?;
+        if !self.is_shared() {
+            return None;
+        }
         let inner = self.clone();
         let resolve = move |name, _| inner.clone().resolve_late_race(name);
         Some(Reaper::start(self.removers.clone(), LATE_DELAY, self.options.tombstones_waiting_bytes_max, resolve))

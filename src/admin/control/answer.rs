@@ -227,8 +227,8 @@ async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Re
         Request::LeaveArchive { is_forced } => {
             served.archive.confirm_departures(is_forced).map_or_else(Answer::failed, Answer::done)
         }
-        Request::Merge { history, is_dry_run } => {
-            Answer::Stream(Box::new(move |on, to| Box::pin(merge::serve(history, is_dry_run, on, to))))
+        Request::Merge { history, is_dry_run, is_forced } => {
+            Answer::Stream(Box::new(move |on, to| Box::pin(merge::serve(history, is_dry_run, is_forced, on, to))))
         }
         Request::MapBackup { standby } => Answer::Progress(Box::new(|on, to| Box::pin(standby::feed(standby, on, to)))),
         Request::Compact => Answer::Progress(Box::new(|on, to| Box::pin(compact::serve(on, to)))),

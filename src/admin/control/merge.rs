@@ -24,11 +24,12 @@ pub(crate) enum MergeReply {
 pub(super) async fn serve(
     history: u64,
     is_dry_run: bool,
+    is_forced: bool,
     served: &Served,
     connection: &mut Connection,
 ) -> io::Result<()> {
     let (Connection { reader, writer }, (lines, mut listed)) = (connection, mpsc::channel(LINES_MAX));
-    let merge = Merge { engine: &served.admin.engine, history, is_dry_run, lines };
+    let merge = Merge { engine: &served.admin.engine, history, is_dry_run, is_forced, lines };
     let merging = async { io::Result::Ok(served.archive.merge(merge).await) };
     let listing = async {
         while let Some(text) = listed.recv().await {

@@ -89,7 +89,7 @@ requests! {
     // These take long, and have the rest of the connection to themselves.
     "map_backup": MapBackup { standby: StandbyRequest },
     "compact": Compact,
-    "merge": Merge { history: u64, is_dry_run: bool },
+    "merge": Merge { history: u64, is_dry_run: bool, is_forced: bool },
     "backup": Backup { format: u32, without_security: bool },
     "pin_tables": PinTables,
     "export": Export { bucket: Option<(Bytes, Bytes)> },

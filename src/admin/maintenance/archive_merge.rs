@@ -24,11 +24,14 @@ pub(crate) struct MergeArgs {
     /// List the keys, and change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Also merge counters that Ombak 0.4.0 may have replaced. `--dry-run` marks their keys with `check`
+    #[arg(long)]
+    force: bool,
 }
 
 impl MergeArgs {
     pub(super) async fn run(&self, data_dir: &Path) -> Result<Outcome, CliError> {
-        let request = Request::Merge { history: self.history, is_dry_run: self.dry_run };
+        let request = Request::Merge { history: self.history, is_dry_run: self.dry_run, is_forced: self.force };
         let (mut replies, mut list) = (control::send(data_dir, &request).await?, ListPrinter::new("keys", false));
         loop {
             match replies.next_of_kind().await {
@@ -48,17 +51,9 @@ impl MergeArgs {
     }
 
     fn outcome(&self, summary: &MergeSummary) -> Outcome {
-        let &MergeSummary { merged, present, skipped, has_gap, was_dismissed, has_keys_to_check } = summary;
-        let history = self.history;
+        let (&MergeSummary { merged, present, skipped, has_gap, was_dismissed }, history) = (summary, self.history);
         if merged > 0 {
             warn("conditions are not checked again, so merged writes can break a limit that each server enforced");
-        }
-        if has_keys_to_check {
-            warn(
-                "the log of Ombak 0.4.0 does not distinguish replacements from updates. If both servers have replaced a \
-                 key marked `check`, with a PUT or an import, the merge adds up their changes to its counters: replace \
-                 that key again after the merge",
-            );
         }
         if was_dismissed {
             warn("writes that were merged or dismissed earlier are left out: `ombak restore --history` can read them");

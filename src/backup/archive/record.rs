@@ -133,7 +133,7 @@ impl Source {
 }
 
 impl Record {
-    /// A record without a parent.
+    /// A record without a parent. It may describe a history of any release, so it promises no marks.
     pub(super) fn new(reason: Reason, origin: &str, began: Moment, place: Place) -> Self {
         let (parent, start, challenge, marks_replacements) = Default::default();
         Self { reason, origin: origin.to_owned(), began, parent, start, place, challenge, marks_replacements }

@@ -159,11 +159,9 @@ impl Inner {
     /// Whether the removal of an object must exclude the conditional updates of other servers. Such an update would
     /// survive without the map's deadline, and never expire. During a partition, conditional updates are refused.
     pub(super) fn must_claim_to_remove(&self, expiry: &Expiry) -> bool {
-        let abilities = self.store.abilities();
-        // Only a shared store recovers the writes of other servers.
         expiry.register().is_some()
-            && abilities.recovery.is_some()
-            && abilities.datacenters.is_none_or(|datacenters| datacenters.status().unreachable.is_empty())
+            && self.is_shared()
+            && self.store.abilities().datacenters.is_none_or(|datacenters| datacenters.status().unreachable.is_empty())
     }
 
     /// Removes an object if it has been expired for longer than `margin`. The caller holds a permit for it. Returns
@@ -175,7 +173,7 @@ impl Inner {
         consulted: Time,
         demand: Demand,
     ) -> Result<bool, EngineError> {
-        // A server whose clock is behind may still update the map, unless the margin has passed too.
+        // A server whose clock is behind may still be updating the map. Only the sweep waits for a margin instead.
         let is_conditional = margin.is_zero() && self.must_claim_to_remove(expiry);
         // What is removed depends on what was read, so both must meet.
         let demand = Demand { level: demand.level.at_least_majority(), is_conditional: false, ..demand };

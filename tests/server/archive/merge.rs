@@ -478,13 +478,14 @@ fn the_differences_of_two_replacements_do_not_add_up() {
     }
     fork.resolve();
     fork.expect_skip(
-        "twice\tboth servers have replaced this map\nStranded writes: 1 merged, 1 already present, 1 skipped",
+        "twice\tone server has replaced this map, and the other has replaced or removed data in it\n\
+         Stranded writes: 1 merged, 1 already present, 1 skipped",
     );
     assert_eq!(names.map(|name| value(&fork.winner, name)["n_counter"].take()), [5, 5, 5]);
 }
 
 #[test]
-fn keys_that_an_earlier_release_may_have_replaced_are_listed() {
+fn keys_that_an_earlier_release_may_have_replaced_are_listed_and_need_force() {
     let fork = Fork::after(&[], |_| ());
     ["replaced", "updated"].into_iter().for_each(|name| add(&fork.loser, name, None, 1));
     add(&fork.winner, "updated", None, 1);
@@ -497,11 +498,34 @@ fn keys_that_an_earlier_release_may_have_replaced_are_listed() {
     let mut record: Json = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
     record.as_object_mut().unwrap().remove("marks_replacements");
     std::fs::write(path, record.to_string()).unwrap();
-    for options in [&["--dry-run"][..], &[]] {
-        let printed = succeeded(fork.merge(options));
-        assert!(printed.contains("check\tmaps/b\treplaced") && printed.contains("replace that key again"), "{printed}");
-        assert!(!printed.contains("check\tmaps/b\tupdated"), "{printed}");
+    expect_refusal(fork.merge(&[]), "--force");
+    for (option, count) in [("--dry-run", 5), ("--force", 6)] {
+        let printed = succeeded(fork.merge(&[option]));
+        assert!(
+            printed.contains("check\tmaps/b\treplaced") && !printed.contains("check\tmaps/b\tupdated"),
+            "{printed}"
+        );
+        assert_eq!(value(&fork.winner, "replaced")["n_counter"], count);
     }
+}
+
+#[test]
+fn the_difference_of_a_replacement_is_not_applied_to_a_removed_counter() {
+    let names = ["deleted", "dropped", "removed"];
+    let fork = Fork::after(&[], |server| names.into_iter().for_each(|name| add(server, name, None, 100)));
+    let replace = |server: &Server, name: &str, value: Json| {
+        let body = json!({ "value": value }).to_string();
+        assert_eq!(Client::of(server).send("PUT", &key("maps", name), &[], &body).0, 204);
+    };
+    fork.loser.printed(&["del", "maps/b", "deleted"]);
+    replace(&fork.loser, "dropped", json!({ "r_register": "x" }));
+    post(&fork.winner, "removed", None, json!({ "remove": "n_counter" }));
+    for (server, name) in [&fork.winner, &fork.winner, &fork.loser].into_iter().zip(names) {
+        replace(server, name, json!({ "n_counter": 120 }));
+    }
+    fork.resolve();
+    fork.expect_skip("0 merged, 0 already present");
+    assert_eq!(names.map(|name| value(&fork.winner, name)["n_counter"].as_i64()), [Some(120), Some(120), None]);
 }
 
 #[test]
@@ -513,6 +537,6 @@ fn a_counter_that_both_servers_have_imported_is_not_doubled() {
         server.printed(&["import", "jsonl", file.path().to_str().unwrap()]);
     }
     fork.resolve();
-    fork.expect_skip("both servers have replaced this map");
+    fork.expect_skip("has replaced this map");
     assert_eq!(value(&fork.winner, "k")["n_counter"], 100);
 }

@@ -31,10 +31,17 @@ const UPLOAD_TIME_MAX: Duration = Duration::from_secs(60);
 /// How long a merge waits for `ombak status` to reflect it.
 const SURVEY_TIME_MAX: Duration = Duration::from_secs(5);
 
+const UNCERTAIN: &str = "both servers have changed the counters of some keys, and one of their histories began under \
+    Ombak 0.4.0 or earlier, whose log does not distinguish increments from replacements. `--dry-run` marks these keys \
+    with `check`. If your clients only increment them, merge with `--force`. If a PUT or an import may have replaced \
+    them, save their current values first, and correct them after the merge";
+
 pub(crate) struct Merge<'a> {
     pub(crate) engine: &'a Engine,
     pub(crate) history: u64,
     pub(crate) is_dry_run: bool,
+    /// Whether to merge objects that may have unmarked replacements.
+    pub(crate) is_forced: bool,
     /// Receives the lines that list keys.
     pub(crate) lines: mpsc::Sender<String>,
 }
@@ -85,6 +92,9 @@ impl Merge<'_> {
             upload_backlog(server).await?;
             let (concurrent, is_complete) = concurrent_log(storage, tree, own, node).await?;
             let overlap = Overlap::find(tree, &earlier, &round, &concurrent, is_complete).await?;
+            if !self.is_dry_run && !self.is_forced && overlap.has_uncertain_objects() {
+                return Err(ArchiveError::Refused(UNCERTAIN.to_owned()));
+            }
             let mut writes = round.writes();
             while let Some((position, _, entry)) = writes.next().await? {
                 writer.merge(position, entry, &overlap).await?;

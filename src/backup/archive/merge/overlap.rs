@@ -89,8 +89,17 @@ impl Overlap {
         self.keys.get(&key.id).and_then(|first| first.on_primary).map_or(unused, KeyUse::Used)
     }
 
-    pub(super) fn may_be_replaced_twice(&self, name: &ObjectName) -> bool {
-        self.objects.get(&self.hasher.hash_one(name)).is_some_and(|object| object.may_be_replaced_twice(self.marks))
+    /// Whether an object may have a conflict that a log without marks hides.
+    pub(super) fn is_uncertain(&self, name: &ObjectName) -> bool {
+        self.objects.get(&self.hasher.hash_one(name)).is_some_and(|object| self.hides_conflict(object))
+    }
+
+    pub(super) fn has_uncertain_objects(&self) -> bool {
+        self.objects.values().any(|object| self.hides_conflict(object))
+    }
+
+    fn hides_conflict(&self, object: &Divergence) -> bool {
+        object.conflict(false).is_none() && object.has_replacement_conflict(self.marks)
     }
 
     pub(super) fn conflict(&self, name: &ObjectName, has_deadlines: bool) -> Option<Unmergeable> {

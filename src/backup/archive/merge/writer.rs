@@ -34,8 +34,6 @@ pub(crate) struct MergeSummary {
     pub(crate) has_gap: bool,
     /// Whether earlier writes were merged or dismissed, and are therefore not counted.
     pub(crate) was_dismissed: bool,
-    /// Whether keys were listed whose counters are wrong if both servers have replaced them.
-    pub(crate) has_keys_to_check: bool,
 }
 
 impl MergeSummary {
@@ -162,9 +160,11 @@ impl<'a> Writer<'a> {
         let outcome = self.apply(&name, &name, &write, overlap.use_of(key)).await?;
         let bucket = format!("{}/{}", printable::line(&bucket.bucket_type), printable::line(&bucket.bucket));
         let key = printable::line(&name.key);
-        if outcome == Outcome::Merged && overlap.may_be_replaced_twice(&name) {
-            self.summary.has_keys_to_check = true;
-            self.list(format!("check\t{bucket}\t{key}\tboth servers have changed counters")).await;
+        if overlap.is_uncertain(&name) {
+            self.list(format!(
+                "check\t{bucket}\t{key}\tits counters merge wrongly if a PUT or an import has replaced them"
+            ))
+            .await;
         }
         self.note(outcome, [bucket, key]).await;
         Ok(())

@@ -99,7 +99,6 @@ async fn resolving_an_unknown_outcome_does_not_delay_other_objects() {
     tokio::join!(add(&east, Counters, "k", 2), async {
         sleep(Duration::from_millis(LATENCY_MS.start)).await;
         let before = network.now();
-
         for key in 0..300 {
             add(&east, Maps, &key.to_string(), 1).await;
         }
