@@ -135,7 +135,10 @@ fn stranded_writes_of_a_release_are_reported_and_both_servers_keep_their_data() 
         deployment.play(&mut former_primary, "former-primary");
         expect_replaced(&mut former_primary);
 
-        let merge = || text(&promoted.ombak(&["archive", "merge", "--history", &histories(&deployment)[0]]).stdout);
+        let command = ["archive", "merge", "--history", &histories(&deployment)[0], "--force"];
+        // Both servers have changed the same counters, and the release does not mark replacements.
+        crate::dumps::expect_refusal(promoted.ombak(&command[..4]), "--force");
+        let merge = || text(&promoted.ombak(&command).stdout);
         let (before, first, after) = (promoted.printed(&["export"]), merge(), promoted.printed(&["export"]));
         assert!(first.contains("15 merged, 1 already present, 3 skipped") && after != before, "{first}");
         assert!(merge().contains(" 0 merged") && promoted.printed(&["export"]) == after);
