@@ -29,8 +29,11 @@ pub(in crate::backup::archive) fn cut_off<'a>(tree: &'a Tree, own: &'a Node) -> 
         if !node.is_archived() || lineage.any(|id| accounted.contains_key(&id)) {
             cuts.push((node, dismissed.max(accounted.get(&node.id).copied()).max(Some(log_start(node)))));
         } else {
-            // The report about a whole history covers the writes that the history has inherited.
-            account_for(tree, node, &mut accounted);
+            // The report about a whole history covers the inherited writes that restoring the history recovers.
+            let has_had_base = !node.folder.bases.is_empty() || node.is_pruned();
+            if has_had_base || node.record.parent.is_none_or(|parent| parent.is_complete) {
+                account_for(tree, node, &mut accounted);
+            }
             cuts.extend((dismissed.is_some() || !tree.has_legacy_successor(node)).then_some((node, dismissed)));
         }
     }

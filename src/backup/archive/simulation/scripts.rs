@@ -303,3 +303,56 @@ fn a_standby_that_is_ahead_does_not_follow() {
 fn a_standby_that_is_ahead_does_not_resynchronize() {
     check(true, Some("follow-when-ahead"), async |cluster| promote_lagging_standby(cluster, true).await);
 }
+
+#[test]
+fn an_unfinished_promotion_does_not_hide_the_writes_of_a_moved_primary() {
+    check(true, None, async |cluster| {
+        let [first, second, _, spare] = &cluster.hosts;
+        first.kill();
+        ensure(timeout(Duration::from_secs(2), second.promote(Normal)).await.is_err(), "the promotion has finished")?;
+        second.kill();
+        cluster.move_directory(first);
+        first.start();
+        cluster.start_second_database();
+        settle().await;
+        ensure(spare.promote(Forced).await, "the promotion failed")?;
+        settle().await;
+        ensure(!spare.status().unwrap().stranded.is_empty(), "stranded writes are not reported")
+    });
+}
+
+/// A second database archives a write, and is lost before its last history has a base backup.
+async fn lose_second_database(cluster: &Cluster, is_repaired: bool) -> Checked {
+    let [primary, .., spare] = &cluster.hosts;
+    cluster.start_second_database();
+    settle().await;
+    spare.write();
+    let written = spare.history();
+    spare.stop().await;
+    if is_repaired {
+        cluster.repair(spare);
+        spare.start();
+        settle().await;
+        spare.kill();
+    }
+    let last = History::new(cluster.storage.clone(), spare.history());
+    for base in last.bases().await.unwrap() {
+        last.delete([base.manifest_key()]).await.unwrap();
+    }
+    primary.stop().await;
+    primary.start();
+    settle().await;
+    primary.promote(Forced).await;
+    settle().await;
+    reports_stranded(primary, written)
+}
+
+#[test]
+fn the_writes_of_a_second_database_without_a_base_backup_are_reported() {
+    check(true, None, async |cluster| lose_second_database(cluster, false).await);
+}
+
+#[test]
+fn a_history_that_cannot_be_restored_does_not_cover_the_writes_of_its_parent() {
+    check(true, None, async |cluster| lose_second_database(cluster, true).await);
+}

@@ -42,7 +42,11 @@ impl Folder {
 impl Tree {
     /// Whether a restore or promotion by 0.3.0 has replaced a history. That release recorded no branch points.
     pub(in crate::backup::archive) fn has_legacy_successor(&self, node: &Node) -> bool {
-        let is_legacy_promotion = |it: &Node| it.record.reason == Reason::Promotion && it.record.parent.is_none();
+        // The provisional record in a claim has no parent either, but 0.3.0 makes no claims.
+        let is_legacy_promotion = |it: &Node| {
+            let is_claimed = self.nodes().any(|other| other.claim_by(it.id).is_some());
+            it.record.reason == Reason::Promotion && it.record.parent.is_none() && !is_claimed
+        };
         let Some(successor) = node.successor.filter(|_| node.folder.claim.is_none()) else { return false };
         !successor.is_promoted || self.successor_of(node).is_some_and(is_legacy_promotion)
     }

@@ -259,7 +259,10 @@ impl Tree {
 
     /// The histories that a user who names none may mean.
     pub(super) fn candidates(&self) -> Vec<&Node> {
-        let has_data = |node: &&Node| node.may_have_data() || node.place().rank != Default::default();
+        // A mistaken second database can archive writes before its first base backup.
+        let has_data = |node: &&Node| {
+            node.may_have_data() || node.record.reason == Reason::Empty || node.place().rank != Default::default()
+        };
         let current = || self.nodes().filter(|node| !self.is_superseded(node)).filter(has_data);
         let main: Vec<_> = current().filter(|node| self.may_be_main(node)).collect();
         if main.is_empty() { current().collect() } else { main }
