@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::object_locks::ObjectLock;
 use super::{Engine, EngineError, Inner, ObjectPermit, WriteOptions};
+use crate::domain::expiry::Expiry;
 use crate::domain::key::ObjectName;
 use crate::domain::props::BucketProps;
 use crate::domain::quorum::Level;
-use crate::store::{Demand, OtherDatacenters, Replication};
+use crate::store::{Demand, OtherDatacenters, PreparedClaim, Replication};
 use crate::support::receipt::StoreError;
 
 impl Engine {
@@ -63,7 +65,39 @@ impl<'a> RemoteSteps<'a> {
     }
 }
 
+/// The right to claim an object, which one request of a server has at a time. A conditional write takes the object's
+/// lock before its claim, and a removal takes the claim first, so they would otherwise deadlock.
+pub(super) struct ClaimTurn<'a> {
+    _prepared: Option<PreparedClaim<'a>>,
+    _lock: ObjectLock<'a>,
+}
+
 impl Inner {
+    pub(super) async fn claim_turn(
+        &self,
+        name: &ObjectName,
+        patience: Duration,
+    ) -> Result<Box<ClaimTurn<'_>>, EngineError> {
+        Ok(Box::new(ClaimTurn { _prepared: None, _lock: self.locks.lock(&("claim", name), patience).await? }))
+    }
+
+    /// Lets an unconditional request remove an object with a conditional write that does not wait for other datacenters.
+    /// The object is unlocked while this waits for them instead.
+    pub(super) async fn claim_for_removal<'a>(
+        &'a self,
+        mut permit: ObjectPermit<'a>,
+        name: &ObjectName,
+        expiry: &Expiry,
+        demand: Demand,
+    ) -> Result<ObjectPermit<'a>, EngineError> {
+        let Some(datacenters) = self.store.abilities().datacenters else { return Ok(permit) };
+        drop((permit._lock, permit._claim));
+        let mut turn = self.claim_turn(name, demand.timeout).await?;
+        turn._prepared = Some(datacenters.prepare_claim(name, expiry.register(), demand).await?);
+        (permit._lock, permit._claim) = (self.locks.lock(name, demand.timeout).await?, Some(turn));
+        self.resolve_doubts(permit, name, demand.timeout).await
+    }
+
     /// Call this before acknowledging a retry, because the first attempt may have reached only the local replicas.
     pub(super) async fn replicate_retry(
         &self,
@@ -86,14 +120,12 @@ impl Inner {
         let Some(datacenters) = self.store.abilities().datacenters else { return Ok(permit) };
         let started = Instant::now();
         while datacenters.is_in_doubt(name) {
-            let ObjectPermit { _lock: lock, _write: write } = permit;
-            drop(lock);
+            drop(permit._lock);
             // One request reads the object for all that wait.
             let resolving = self.locks.lock(&("doubt", name), patience.saturating_sub(started.elapsed())).await?;
             datacenters.resolve_doubt(name, patience).await?;
             drop(resolving);
-            let lock = self.locks.lock(name, patience.saturating_sub(started.elapsed())).await?;
-            permit = ObjectPermit { _lock: lock, _write: write };
+            permit._lock = self.locks.lock(name, patience.saturating_sub(started.elapsed())).await?;
         }
         Ok(permit)
     }

@@ -50,7 +50,13 @@ impl Engine {
             Some(datacenters) => Some(Box::pin(delete.prepare_remote(datacenters)).await?),
             None => None,
         };
-        let permit = inner.permit(name, props, 0, delete.demand).await?;
+        let mut permit = inner.permit(name, props, 0, delete.demand).await?;
+        let expiry = inner.expiry(props);
+        if !is_conditional && inner.must_claim_to_remove(&expiry) {
+            let claiming = Box::pin(inner.claim_for_removal(permit, name, &expiry, delete.demand));
+            permit = claiming.await.map_err(|error| delete.write.failure(props, error))?;
+            delete.demand.is_conditional = true;
+        }
         let _sync_on_return = inner.sync_on_write(props, guarantees.sync_on_write, receipt);
         let (is_written, unmet) = delete.write(&mut reservation, receipt).await?;
         let mut permit = Some(permit);
@@ -130,9 +136,7 @@ impl<'a> ValidDelete<'a> {
         inner.check_lookup(&name.bucket, name.key.len())?;
         // What is removed depends on what was read, so both must meet.
         let demand = inner.demand(write.level(inner, props).at_least_majority(), write.timeout);
-        let is_conditional =
-            guarantees.is_conditional() || condition.is_some() || inner.must_claim_to_remove(&inner.expiry(props));
-        let demand = Demand { is_conditional, ..demand };
+        let demand = Demand { is_conditional: guarantees.is_conditional() || condition.is_some(), ..demand };
 
         Ok(Some(Self { engine, name, props, context, fetched: None, condition, read, write, guarantees, demand }))
     }

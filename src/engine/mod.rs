@@ -52,6 +52,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use self::clock::HybridClock;
+use self::datacenters::ClaimTurn;
 use self::large::LargeRequests;
 use self::object_locks::{ObjectLock, ObjectLocks};
 use self::reaper::Reaper;
@@ -264,6 +265,7 @@ impl Engine {
 struct ObjectPermit<'a> {
     _lock: ObjectLock<'a>,
     _write: Option<WritePermit>,
+    _claim: Option<Box<ClaimTurn<'a>>>,
 }
 
 /// Makes the store sync at once when it is dropped.
@@ -285,15 +287,19 @@ impl Inner {
     /// Waits until the store has memory for a write of this size, and then for the object's lock.
     ///
     /// # Errors
-    /// [`EngineError::Timeout`] when that takes longer than `patience`.
+    /// [`EngineError::Timeout`] when that takes longer than the demand allows.
     async fn bare_permit(
         &self,
         name: &ObjectName,
         brought_bytes: usize,
-        patience: Duration,
+        demand: Demand,
     ) -> Result<ObjectPermit<'_>, EngineError> {
         self.removers.note_client_write();
-        self.uncounted_permit(name, brought_bytes, patience).await
+        let mut turn = None;
+        if demand.is_conditional && self.store.abilities().datacenters.is_some() {
+            turn = Some(Box::pin(self.claim_turn(name, demand.timeout)).await?);
+        }
+        Ok(ObjectPermit { _claim: turn, ..self.uncounted_permit(name, brought_bytes, demand.timeout).await? })
     }
 
     /// The same for a write that no client has asked for.
@@ -310,7 +316,7 @@ impl Inner {
             Some(budget) => Some(budget.acquire_within(bytes, patience).await.map_err(|_| EngineError::Timeout)?),
             None => None,
         };
-        let permit = ObjectPermit { _lock: self.locks.lock(name, patience).await?, _write: write };
+        let permit = ObjectPermit { _lock: self.locks.lock(name, patience).await?, _write: write, _claim: None };
         if self.store.abilities().datacenters.is_none() {
             return Ok(permit);
         }

@@ -153,7 +153,7 @@ impl Engine {
             }
             let large = inner.large.permit(size_bytes > LARGE_BYTES_MIN, size_bytes, demand.timeout).await?;
             // The first write removes the old object, whether it has expired or not.
-            let permit = inner.bare_permit(&name, size_bytes, demand.timeout).await?;
+            let permit = inner.bare_permit(&name, size_bytes, demand).await?;
             let mut skipped = None;
             let resolve = |seen: LiveCells| {
                 // If the earlier pieces have expired, the rest would form a new object without a deadline.

@@ -164,7 +164,7 @@ impl WriteMerge<'_> {
         let (props, demand) = (inner.buckets.props(&name.bucket), inner.majority_in(&name.bucket));
         // This permit does not remove an expired object, because a later stranded write may have renewed it in time.
         let size_bytes = write.delta.puts.iter().map(Cell::size_bytes).sum();
-        let _permit = inner.bare_permit(name, size_bytes, demand.timeout).await?;
+        let _permit = inner.bare_permit(name, size_bytes, demand).await?;
         let offsets = match write.may_use_offsets() {
             true => {
                 inner

@@ -287,7 +287,7 @@ impl<'a> ValidUpdate<'a> {
         let turn = inner.large.permit(is_large, self.names_bytes, self.demand.timeout).await?;
         let size_bytes = operation.size_bytes().saturating_add(self.names_bytes);
         if self.assumes_alive || !self.expiry.is_on() {
-            return Ok((turn, inner.bare_permit(self.name, size_bytes, self.demand.timeout).await?));
+            return Ok((turn, inner.bare_permit(self.name, size_bytes, self.demand).await?));
         }
         Ok((turn, inner.permit(self.name, self.props, size_bytes, self.demand).await?))
     }

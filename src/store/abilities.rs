@@ -69,6 +69,9 @@ pub(crate) trait Disk: Sync {
     fn can_spare(&self, bytes: u64) -> bool;
 }
 
+/// Releases a claim when it is dropped, unless a write has used the claim.
+pub(crate) type PreparedClaim<'a> = Box<dyn Send + Sync + 'a>;
+
 /// Has replicas in other datacenters that accept writes independently. A read may lack their writes.
 pub(crate) trait OtherDatacenters: Sync {
     /// Afterwards, reads of [the object's values](crate::domain::selection::Selection::values) include every write that
@@ -77,6 +80,15 @@ pub(crate) trait OtherDatacenters: Sync {
     /// # Errors
     /// When a datacenter is unreachable.
     fn consult<'a>(&'a self, name: &'a ObjectName, register: Option<&'a CellKey>) -> StoreFuture<'a, ()>;
+
+    /// Claims an object and [consults](Self::consult) the other datacenters, so that its next conditional write reads only
+    /// local replicas. The caller excludes this server's other conditional writes.
+    fn prepare_claim<'a: 'b, 'b>(
+        &'a self,
+        name: &'b ObjectName,
+        register: Option<&'b CellKey>,
+        demand: Demand,
+    ) -> StoreFuture<'b, PreparedClaim<'a>>;
 
     /// Afterwards, this datacenter has the cells that a context lists.
     ///

@@ -128,7 +128,7 @@ impl Inner {
         brought_bytes: usize,
         demand: Demand,
     ) -> Result<ObjectPermit<'_>, EngineError> {
-        let permit = self.bare_permit(name, brought_bytes, demand.timeout).await?;
+        let permit = self.bare_permit(name, brought_bytes, demand).await?;
         let expiry = self.expiry(props);
         if !expiry.is_on() {
             return Ok(permit);
@@ -138,17 +138,26 @@ impl Inner {
         // The future is large, and most writes do not need it.
         Box::pin(async move {
             let (mut permit, mut consulted) = (permit, Time::default());
-            while !self.remove_expired(name, (&expiry, Duration::ZERO), consulted, demand).await? {
+            // A server whose clock is behind may still be updating the map. With other datacenters, the first attempt
+            // never removes the map, so an unconditional request does not wait for them.
+            let may_wait = demand.is_conditional || self.store.abilities().datacenters.is_none();
+            let is_conditional = may_wait && self.must_claim_to_remove(&expiry);
+            let mut removal = Demand { is_conditional, ..demand };
+            while !self.remove_expired(name, (&expiry, Duration::ZERO), consulted, removal).await? {
                 drop(permit);
                 consulted = self.clock.now();
                 let outcome = self.consult_datacenters(name).await;
-                permit = self.uncounted_permit(name, brought_bytes, demand.timeout).await?;
+                permit = self.bare_permit(name, brought_bytes, demand).await?;
                 match outcome {
                     // The unreachable datacenter may have renewed the object, so it stays.
                     Err(error) if !must_remove && Cause::of(&error) == Some(Cause::DatacenterUnreachable) => {
                         break;
                     }
                     outcome => outcome?,
+                }
+                removal.is_conditional = self.must_claim_to_remove(&expiry);
+                if removal.is_conditional && !demand.is_conditional {
+                    permit = self.claim_for_removal(permit, name, &expiry, demand).await?;
                 }
             }
             Ok(permit)
@@ -173,10 +182,8 @@ impl Inner {
         consulted: Time,
         demand: Demand,
     ) -> Result<bool, EngineError> {
-        // A server whose clock is behind may still be updating the map. Only the sweep waits for a margin instead.
-        let is_conditional = margin.is_zero() && self.must_claim_to_remove(expiry);
         // What is removed depends on what was read, so both must meet.
-        let demand = Demand { level: demand.level.at_least_majority(), is_conditional: false, ..demand };
+        let demand = Demand { level: demand.level.at_least_majority(), ..demand };
         // Where an age costs less than the object, it comes first.
         if self.store.abilities().ages.is_some() {
             let lifetime = self.lifetime(name, expiry, demand, &mut Receipt::default()).await?;
@@ -187,7 +194,6 @@ impl Inner {
         // A datacenter that has missed a shortened deadline can extend it at any later time, so it must be consulted.
         let complete_until = self.store.abilities().datacenters.map(|datacenters| datacenters.complete_until(name));
         let known_until = complete_until.map(|time| if expiry.register().is_some() { Time(0) } else { time });
-        let demand = Demand { is_conditional, ..demand };
         let mut is_certain = true;
         let resolve = |seen: LiveCells| {
             let expired = expiry.lifetime(&seen).filter(|it| !it.is_alive(self.clock.wall().saturating_sub(margin)));

@@ -194,7 +194,8 @@ impl Engine {
         receipt: &mut Receipt,
     ) -> Result<(), EngineError> {
         let (inner, bytes) = (&self.inner, value.as_ref().map_or(0, Bytes::len));
-        let _permit = inner.bare_permit(&topic.name(), bytes, inner.options.request_timeout_default).await?;
+        let name = topic.name();
+        let _permit = inner.bare_permit(&name, bytes, inner.majority_in(&name.bucket)).await?;
         inner.write_entry(topic, value, receipt).await
     }
 }

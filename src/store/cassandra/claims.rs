@@ -43,6 +43,20 @@ pub(super) struct Claims {
     releasing: Mutex<HashMap<Bytes, CancellationToken>>,
     /// The claims that ended within the last [`BREAK`], oldest first.
     released: Mutex<VecDeque<Released>>,
+    /// The claims that were granted before their requests locked the objects.
+    prepared: Mutex<HashMap<ObjectName, Claim>>,
+}
+
+/// Releases a prepared claim that no write has taken.
+pub(super) struct Prepared<'a> {
+    claims: &'a Claims,
+    name: ObjectName,
+}
+
+impl Drop for Prepared<'_> {
+    fn drop(&mut self) {
+        self.claims.take_prepared(&self.name);
+    }
 }
 
 struct Released {
@@ -66,8 +80,17 @@ pub(super) struct Claim {
 
 impl Claims {
     pub(super) fn new(database: Arc<dyn Database>, clock: Arc<dyn Clock>, holder: u128) -> Arc<Self> {
-        let (made, releasing, released) = Default::default();
-        Arc::new(Self { database, clock, holder, made, releasing, released })
+        let (made, releasing, released, prepared) = Default::default();
+        Arc::new(Self { database, clock, holder, made, releasing, released, prepared })
+    }
+
+    pub(super) fn prepare(&self, name: ObjectName, claim: Claim) -> Prepared<'_> {
+        self.prepared.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone(), claim);
+        Prepared { claims: self, name }
+    }
+
+    pub(super) fn take_prepared(&self, name: &ObjectName) -> Option<Claim> {
+        self.prepared.lock().unwrap_or_else(PoisonError::into_inner).remove(name)
     }
 
     fn releasing(&self) -> MutexGuard<'_, HashMap<Bytes, CancellationToken>> {

@@ -384,15 +384,17 @@ impl CassandraStore {
     ) -> Result<(), StoreError> {
         self.check_open()?;
         let effort = self.effort(name, demand).await?;
-        let claim = self.claim(name, demand).await?;
+        let prepared = if demand.is_conditional { self.claims.take_prepared(name) } else { None };
+        let is_local = !demand.is_conditional || prepared.is_some();
+        let claim = if is_local { prepared } else { self.claim(name, demand).await? };
         let flight = self.begin(name).await;
-        if self.reader.datacenters.is_some() && !demand.is_conditional && self.writer.doubts.contains(name) {
+        if self.reader.datacenters.is_some() && is_local && self.writer.doubts.contains(name) {
             // An abandoned request's write has failed since the caller took the lock. A retry will resolve it.
             return Err(StoreError::Unanswered { wanted: 1, had: 0 });
         }
         self.writer.doubts.settle(name, &self.reader, effort).await?;
         // A conditional write is acknowledged locally, so the next one must read every datacenter to find it.
-        let consulted = self.reader.datacenters.as_ref().filter(|_| claim.is_some());
+        let consulted = self.reader.datacenters.as_ref().filter(|_| claim.is_some() && !is_local);
         let reading = consulted.map_or(Ok(effort), |datacenters| datacenters.everywhere(effort, REQUIRED_READ_TIME))?;
         let found = in_remote_store(self.reader.find(name, &selections, false, reading)).await;
         let read_error = |error| if consulted.is_some() { datacenters::unreachable(error) } else { error };

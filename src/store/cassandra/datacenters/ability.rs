@@ -18,7 +18,7 @@ use crate::store::cassandra::database::Consistency;
 use crate::store::cassandra::requests::{READ_TIME, in_doubt};
 use crate::store::cassandra::write_copies::{Copies, Subscription};
 use crate::store::cassandra::{CassandraStore, time_to_read};
-use crate::store::{DatacenterStatus, Demand, OtherDatacenters, Replication, StoreFuture};
+use crate::store::{DatacenterStatus, Demand, OtherDatacenters, PreparedClaim, Replication, StoreFuture};
 use crate::support::receipt::StoreError;
 
 impl OtherDatacenters for CassandraStore {
@@ -27,6 +27,22 @@ impl OtherDatacenters for CassandraStore {
             self.check_open()?;
             let effort = self.reader.everywhere(self.reader.requests.quorum_within(REQUIRED_READ_TIME))?;
             self.reader.find(name, &Selection::values_and(register), false, effort).await.map(drop).map_err(unreachable)
+        })
+    }
+
+    fn prepare_claim<'a: 'b, 'b>(
+        &'a self,
+        name: &'b ObjectName,
+        register: Option<&'b CellKey>,
+        demand: Demand,
+    ) -> StoreFuture<'b, PreparedClaim<'a>> {
+        Box::pin(async move {
+            self.check_open()?;
+            let claim = self.claim(name, Demand { is_conditional: true, ..demand }).await?;
+            if claim.is_some() {
+                self.consult(name, register).await?;
+            }
+            Ok(Box::new(claim.map(|claim| self.claims.prepare(name.clone(), claim))) as PreparedClaim<'a>)
         })
     }
 

@@ -126,16 +126,21 @@ async fn an_ignored_removal_covers_a_map_that_has_not_arrived_yet() {
 async fn a_conditional_update_does_not_survive_a_delete_without_its_deadline() {
     let (_network, east, west) = two().await;
     use_deadlines(&east).await.unwrap();
-    for lag_ms in (0..400).step_by(20) {
-        let key = lag_ms.to_string();
+    let lags = (-400i64..400).step_by(20);
+    for (number, (lag_ms, deleter)) in lags.flat_map(|lag| [(lag, &west), (lag, &east)]).enumerate() {
+        let key = number.to_string();
         assert_eq!(post(&east, &key, json!({"update": {"until_register": "2999-01-01T00:00:00Z"}})).await, 204);
         sleep(Duration::from_secs(5)).await;
         let delete = async {
-            sleep(Duration::from_millis(lag_ms)).await;
-            west.request("DELETE", &Maps.key(&key), None, &Value::Null).await.status
+            sleep(Duration::from_millis(lag_ms.max(0).unsigned_abs())).await;
+            deleter.request("DELETE", &Maps.key(&key), None, &Value::Null).await.status
         };
-        let touch = post(&east, &key, json!({"require": [{"exists": true}], "update": {"n_counter": 1}}));
-        assert_eq!(tokio::join!(touch, delete).1, 204);
+        let touch = async {
+            sleep(Duration::from_millis(lag_ms.min(0).unsigned_abs())).await;
+            post(&east, &key, json!({"require": [{"exists": true}], "update": {"n_counter": 1}})).await
+        };
+        let statuses = tokio::join!(touch, delete);
+        assert!(matches!(statuses, (204 | 412, 204)), "{key}: {statuses:?}");
         sleep(Duration::from_secs(1)).await;
         assert_eq!(east.get(&Maps.key(&key)).await.status, 404, "{key}");
     }
@@ -153,4 +158,22 @@ async fn a_new_sibling_does_not_revive_an_expired_value_during_a_partition() {
     network.partition();
     sleep(NOTICED_AFTER).await;
     assert_eq!((put(None).await, east.get(&Siblings.key("k")).await.status), (503, 404));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_delete_does_not_delay_updates_while_it_waits_for_its_claim() {
+    let (network, east, _west) = two().await;
+    use_deadlines(&east).await.unwrap();
+    let update = json!({"update": {"until_register": "2999-01-01T00:00:00Z"}});
+    assert_eq!(post(&east, "k", update.clone()).await, 204);
+    let path = Maps.key("k");
+    let (deleted, ()) = tokio::join!(east.request("DELETE", &path, None, &Value::Null), async {
+        for _ in 0..50 {
+            sleep(Duration::from_millis(10)).await;
+            // Local requests take no virtual time.
+            let before = network.now();
+            assert_eq!((post(&east, "k", update.clone()).await, network.now()), (204, before));
+        }
+    });
+    assert_eq!(deleted.status, 204);
 }
