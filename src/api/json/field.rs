@@ -41,11 +41,11 @@ pub(crate) fn kind_name(kind: FieldKind) -> &'static str {
     std::str::from_utf8(suffix(kind)).unwrap_or_default().trim_start_matches('_')
 }
 
-pub(crate) fn text(field: &FieldName, dialect: Dialect) -> Vec<u8> {
-    let suffix = suffix(field.kind);
-    if dialect != Dialect::Riak && needs_base64(&field.name) {
-        [BASE64_PREFIX, BASE64.encode(&field.name).as_bytes(), suffix].concat()
+pub(crate) fn text(name: &[u8], kind: FieldKind, dialect: Dialect) -> Vec<u8> {
+    let suffix = suffix(kind);
+    if dialect != Dialect::Riak && needs_base64(name) {
+        [BASE64_PREFIX, BASE64.encode(name).as_bytes(), suffix].concat()
     } else {
-        [&field.name, suffix].concat()
+        [name, suffix].concat()
     }
 }

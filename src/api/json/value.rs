@@ -6,6 +6,7 @@ use serde_json::{Value as Json, json};
 
 use super::text::{Encoded, enclosed, push_text};
 use super::{Dialect, field};
+use crate::domain::cell::FieldKind;
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::{Full, Kind, Part, ValueSink};
 
@@ -142,17 +143,21 @@ impl ValueSink for JsonValue {
             Part::Register(Some(value)) => self.push_bytes(value)?,
             Part::Register(None) => self.written.extend_from_slice(b"null"),
             Part::Member(member) => return self.take_member(member),
-            Part::FieldStart(field) => {
-                self.separate();
-                match self.dialect {
-                    Dialect::Riak => self.push_bytes(&field::text(field, self.dialect))?,
-                    _ => push_text(&mut self.written, &field::text(field, self.dialect)),
-                }
-                self.written.push(b':');
-                self.begin(Kind::Field(field.kind));
-            }
+            Part::FieldStart(field) => return self.take_field_start(&field.name, field.kind),
             Part::FieldEnd => self.end(),
         }
+        self.check_size(0)
+    }
+
+    fn take_field_start(&mut self, name: &[u8], kind: FieldKind) -> Result<(), Full> {
+        self.separate();
+        let text = field::text(name, kind, self.dialect);
+        match self.dialect {
+            Dialect::Riak => self.push_bytes(&text)?,
+            _ => push_text(&mut self.written, &text),
+        }
+        self.written.push(b':');
+        self.begin(Kind::Field(kind));
         self.check_size(0)
     }
 
@@ -165,7 +170,7 @@ impl ValueSink for JsonValue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::cell::{FieldKind, FieldName};
+    use crate::domain::cell::FieldName;
 
     fn written(data_type: DataType, parts: &[Part<'_>]) -> String {
         let mut value = JsonValue::new(Kind::Root(data_type), Dialect::Riak, 1000);
@@ -214,7 +219,10 @@ mod tests {
         let mut value = JsonValue::new(Kind::Root(DataType::Map), Dialect::Extended, 1000);
         for name in [&b"a"[..], b"base64:x", b"\xff"] {
             let set = FieldName { name: name.into(), kind: FieldKind::Set };
-            assert_eq!(field::parse(&field::text(&set, Dialect::Extended), Dialect::Extended).as_ref(), Ok(&set));
+            assert_eq!(
+                field::parse(&field::text(&set.name, set.kind, Dialect::Extended), Dialect::Extended).as_ref(),
+                Ok(&set)
+            );
             for part in [Part::FieldStart(&set), Part::Member(&set.name), Part::FieldEnd] {
                 value.take(part).unwrap();
             }

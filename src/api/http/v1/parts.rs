@@ -37,7 +37,7 @@ pub(super) async fn fields(call: Call<'_, '_>) -> Result<Response, Problem> {
     let (page, mut context) = call.engine.part_fields(call.name, call.parameters.path, request, call.receipt).await?;
     let token = |count: usize| {
         let last = page.fields.get(count).and(page.fields[..count].last()).map(|(name, _)| name);
-        last.or(page.next_after.as_ref()).map(|name| Bytes::from(field::text(name, Dialect::Web)))
+        last.or(page.next_after.as_ref()).map(|name| Bytes::from(field::text(&name.name, name.kind, Dialect::Web)))
     };
     let (count, next) = page_end(call.exchange.head, page.fields.len(), token)?;
     if let (Shown::Fields(span), Some((omitted, _))) = (&mut context.shown, page.fields.get(count)) {
@@ -55,7 +55,7 @@ pub(super) async fn fields(call: Call<'_, '_>) -> Result<Response, Problem> {
 
 fn push_field(json: &mut Vec<u8>, name: &FieldName, value: &FieldValue) {
     json.extend(b"{\"name\":");
-    push_text(json, &field::text(name, Dialect::Web));
+    push_text(json, &field::text(&name.name, name.kind, Dialect::Web));
     if let FieldValue::Register(Some(value)) = value {
         json.extend(b",\"value\":");
         push_bytes(json, value);

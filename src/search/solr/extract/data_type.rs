@@ -69,18 +69,21 @@ impl ValueSink for DataTypeExtractor {
             Part::Flag(is_enabled) => self.add(if is_enabled { b"true" } else { b"false" })?,
             Part::Member(value) | Part::Register(Some(value)) => self.add(value)?,
             Part::Register(None) => {}
-            Part::FieldStart(field) => {
-                self.lengths.push(descend(&mut self.path, b'.', &field.name));
-                self.path.extend_from_slice(match field.kind {
-                    FieldKind::Counter => b"_counter",
-                    FieldKind::Register => b"_register",
-                    FieldKind::Map => b"_map",
-                    FieldKind::Flag => b"_flag",
-                    FieldKind::Set => b"_set",
-                });
-            }
+            Part::FieldStart(field) => self.take_field_start(&field.name, field.kind)?,
             Part::FieldEnd => self.path.truncate(self.lengths.pop().unwrap_or_default()),
         }
+        Ok(())
+    }
+
+    fn take_field_start(&mut self, name: &[u8], kind: FieldKind) -> Result<(), Full> {
+        self.lengths.push(descend(&mut self.path, b'.', name));
+        self.path.extend_from_slice(match kind {
+            FieldKind::Counter => b"_counter",
+            FieldKind::Register => b"_register",
+            FieldKind::Map => b"_map",
+            FieldKind::Flag => b"_flag",
+            FieldKind::Set => b"_set",
+        });
         Ok(())
     }
 
