@@ -104,6 +104,9 @@ impl Lineage {
     pub(super) fn branch(&mut self, history: u64, reason: Reason) {
         // If the present history never reached the archive, the new one inherits its source.
         let mut source = self.source.unwrap_or(Source { continues: Some(self.history), ..Source::new(reason) });
+        // The new history receives the writes that the present one has not archived.
+        source.marks_replacements &=
+            self.source.is_some() || self.record.as_ref().is_some_and(|it| it.marks_replacements);
         if reason == Reason::Repair {
             source.parent.iter_mut().for_each(|parent| parent.is_complete = false);
             source.is_damaged = true;
@@ -170,5 +173,20 @@ impl Lineage {
     /// Whether this directory has been in that state. It is at `position` now.
     pub(super) fn owns(&self, point: Point, position: u64) -> bool {
         point.position <= position && self.run_of(point.position) == point.run
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn a_branch_marks_replacements_only_if_the_history_that_it_continues_did() {
+    for marks in [None, Some(false), Some(true)] {
+        let mut lineage = Lineage::new(1, 1, Moment(0), Source::new(Reason::New));
+        let record = Record::new(Reason::New, "host", Moment(0), super::record::Place::root(1));
+        (lineage.source, lineage.record) =
+            (None, marks.map(|marks_replacements| Record { marks_replacements, ..record }));
+        for (history, reason) in [(2, Reason::Copy), (3, Reason::Repair)] {
+            lineage.branch(history, reason);
+            assert_eq!(lineage.source.unwrap().marks_replacements, marks == Some(true));
+        }
     }
 }
