@@ -81,8 +81,8 @@ impl Inner {
         Ok(Box::new(ClaimTurn { _prepared: None, _lock: self.locks.lock(&("claim", name), patience).await? }))
     }
 
-    /// Lets an unconditional request remove an object with a conditional write that does not wait for other datacenters.
-    /// The object is unlocked while this waits for them instead.
+    /// Unlocks an object, claims it, consults the other datacenters and locks it again. The next conditional write then
+    /// needs only local replicas.
     pub(super) async fn claim_for_removal<'a>(
         &'a self,
         mut permit: ObjectPermit<'a>,
@@ -91,8 +91,13 @@ impl Inner {
         demand: Demand,
     ) -> Result<ObjectPermit<'a>, EngineError> {
         let Some(datacenters) = self.store.abilities().datacenters else { return Ok(permit) };
-        drop((permit._lock, permit._claim));
-        let mut turn = self.claim_turn(name, demand.timeout).await?;
+        drop(permit._lock);
+        let mut turn = match permit._claim {
+            Some(turn) => turn,
+            None => self.claim_turn(name, demand.timeout).await?,
+        };
+        // An unused claim would block the new one.
+        turn._prepared = None;
         turn._prepared = Some(datacenters.prepare_claim(name, expiry.register(), demand).await?);
         (permit._lock, permit._claim) = (self.locks.lock(name, demand.timeout).await?, Some(turn));
         self.resolve_doubts(permit, name, demand.timeout).await

@@ -55,13 +55,19 @@ impl Engine {
         if !is_conditional && inner.must_claim_to_remove(&expiry) {
             let claiming = Box::pin(inner.claim_for_removal(permit, name, &expiry, delete.demand));
             permit = claiming.await.map_err(|error| delete.write.failure(props, error))?;
-            delete.demand.is_conditional = true;
+            (delete.demand.is_conditional, delete.fetched) = (true, None);
         }
         let _sync_on_return = inner.sync_on_write(props, guarantees.sync_on_write, receipt);
         let (is_written, unmet) = delete.write(&mut reservation, receipt).await?;
         let mut permit = Some(permit);
-        if let Some(mut remote) = remote {
-            remote.finish(&mut permit).await?;
+        match remote {
+            Some(mut remote) if is_written || is_conditional => remote.finish(&mut permit).await?,
+            Some(_) => {
+                // Another request has deleted the object, but perhaps only on the local replicas.
+                drop(permit);
+                inner.replicate_retry(name, props, delete.write).await?;
+            }
+            None => {}
         }
         if is_written {
             self.notice_tombstones(name, &inner.store.inspect(name, delete.demand, receipt).await?.values.cells);

@@ -138,8 +138,8 @@ impl Inner {
         // The future is large, and most writes do not need it.
         Box::pin(async move {
             let (mut permit, mut consulted) = (permit, Time::default());
-            // A server whose clock is behind may still be updating the map. With other datacenters, the first attempt
-            // never removes the map, so an unconditional request does not wait for them.
+            // A server whose clock is behind may still be updating the map. The first attempt has not consulted other
+            // datacenters, so it cannot remove the map if there are any.
             let may_wait = demand.is_conditional || self.store.abilities().datacenters.is_none();
             let is_conditional = may_wait && self.must_claim_to_remove(&expiry);
             let mut removal = Demand { is_conditional, ..demand };
@@ -147,7 +147,9 @@ impl Inner {
                 drop(permit);
                 consulted = self.clock.now();
                 let outcome = self.consult_datacenters(name).await;
-                permit = self.bare_permit(name, brought_bytes, demand).await?;
+                removal.is_conditional = self.must_claim_to_remove(&expiry);
+                permit =
+                    self.bare_permit(name, brought_bytes, if demand.is_conditional { demand } else { removal }).await?;
                 match outcome {
                     // The unreachable datacenter may have renewed the object, so it stays.
                     Err(error) if !must_remove && Cause::of(&error) == Some(Cause::DatacenterUnreachable) => {
@@ -155,8 +157,11 @@ impl Inner {
                     }
                     outcome => outcome?,
                 }
-                removal.is_conditional = self.must_claim_to_remove(&expiry);
                 if removal.is_conditional && !demand.is_conditional {
+                    // The request that had the previous turn may have removed the map.
+                    if self.remove_expired(name, (&expiry, Duration::ZERO), Time::default(), demand).await? {
+                        break;
+                    }
                     permit = self.claim_for_removal(permit, name, &expiry, demand).await?;
                 }
             }

@@ -177,3 +177,17 @@ async fn a_delete_does_not_delay_updates_while_it_waits_for_its_claim() {
     });
     assert_eq!(deleted.status, 204);
 }
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_updates_of_an_expired_map_wait_for_only_one_claim() {
+    let (network, east, _west) = two().await;
+    use_deadlines(&east).await.unwrap();
+    let deadline = (EPOCH + network.now()).as_secs() + 2;
+    assert_eq!(post(&east, "k", json!({"update": {"until_register": deadline, "n_counter": 100}})).await, 204);
+    sleep(Duration::from_millis(2100)).await;
+    let increment = async || (post(&east, "k", json!({"update": {"n_counter": 1}})).await, network.now());
+    // Local requests take no virtual time.
+    let ends = futures_util::future::join_all((0..10).map(|_| increment())).await;
+    assert_eq!(ends, [(204, network.now()); 10]);
+    assert_eq!(east.get(&Maps.key("k")).await.body["value"], json!({"n_counter": 10}));
+}
