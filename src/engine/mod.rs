@@ -288,18 +288,14 @@ impl Inner {
     ///
     /// # Errors
     /// [`EngineError::Timeout`] when that takes longer than the demand allows.
-    async fn bare_permit(
+    fn bare_permit(
         &self,
         name: &ObjectName,
         brought_bytes: usize,
         demand: Demand,
-    ) -> Result<ObjectPermit<'_>, EngineError> {
+    ) -> impl Future<Output = Result<ObjectPermit<'_>, EngineError>> {
         self.removers.note_client_write();
-        let mut turn = None;
-        if demand.is_conditional && self.store.abilities().datacenters.is_some() {
-            turn = Some(Box::pin(self.claim_turn(name, demand.timeout)).await?);
-        }
-        Ok(ObjectPermit { _claim: turn, ..self.uncounted_permit(name, brought_bytes, demand.timeout).await? })
+        self.uncounted_permit(name, brought_bytes, demand)
     }
 
     /// The same for a write that no client has asked for.
@@ -307,8 +303,9 @@ impl Inner {
         &self,
         name: &ObjectName,
         brought_bytes: usize,
-        patience: Duration,
+        demand: Demand,
     ) -> Result<ObjectPermit<'_>, EngineError> {
+        let patience = demand.timeout;
         // A small object is one row, and each write replaces the whole row. So the store also holds its previous
         // content for a while.
         let bytes = brought_bytes.saturating_mul(2).saturating_add(WRITE_BYTES);
@@ -316,11 +313,15 @@ impl Inner {
             Some(budget) => Some(budget.acquire_within(bytes, patience).await.map_err(|_| EngineError::Timeout)?),
             None => None,
         };
-        let permit = ObjectPermit { _lock: self.locks.lock(name, patience).await?, _write: write, _claim: None };
         if self.store.abilities().datacenters.is_none() {
-            return Ok(permit);
+            return Ok(ObjectPermit { _lock: self.locks.lock(name, patience).await?, _write: write, _claim: None });
         }
-        Box::pin(self.resolve_doubts(permit, name, patience)).await
+        Box::pin(async move {
+            let turn = if demand.is_conditional { Some(self.claim_turn(name, patience).await?) } else { None };
+            let permit = ObjectPermit { _lock: self.locks.lock(name, patience).await?, _write: write, _claim: turn };
+            self.resolve_doubts(permit, name, patience).await
+        })
+        .await
     }
 
     /// Reads the selected cells of an object, and writes the delta that `resolve` makes of them. The caller holds a
@@ -459,7 +460,7 @@ impl Inner {
     /// Removes the tombstones of an object, if they are still those that the context names.
     async fn reap(self: Arc<Self>, name: ObjectName, context: CausalContext) -> Result<(), EngineError> {
         self.consult_datacenters(&name).await?;
-        let _permit = self.uncounted_permit(&name, 0, self.options.request_timeout_default).await?;
+        let _permit = self.uncounted_permit(&name, 0, self.majority_in(&name.bucket)).await?;
         let Some(props) = self.buckets.props(&name.bucket) else { return Ok(()) };
         let demand = self.majority_of(&props);
         let resolve = |seen: LiveCells| {

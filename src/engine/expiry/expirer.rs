@@ -358,7 +358,7 @@ async fn sweep(inner: &Inner, name: &ObjectName) -> Result<Duration, EngineError
         Err(error) if Cause::of(&error) == Some(Cause::DatacenterUnreachable) => return Ok(Duration::MAX),
         consulted => consulted?,
     }
-    let _permit = inner.uncounted_permit(name, 0, demand.timeout).await?;
+    let _permit = inner.uncounted_permit(name, 0, demand).await?;
     // The property may have changed meanwhile, also at another server.
     inner.buckets.catch_up().await;
     // The other datacenters were not asked for a new deadline register.

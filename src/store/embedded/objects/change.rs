@@ -126,7 +126,9 @@ impl<'a> ObjectChange<'a> {
             self.header.upgrade()?;
         }
         if self.header.is_spread() {
-            self.batch.view().attribute_waste_to(&self.name.row);
+            if !delta.floors.is_empty() {
+                self.batch.view().attribute_waste_to(&self.name.row);
+            }
             self.expect_rows_of(delta);
         }
         for floor in &delta.floors {

@@ -66,13 +66,15 @@ pub(crate) fn read(
     room: usize,
 ) -> Result<(Box<StoredObject>, Fitting<LiveCells>), StoreError> {
     let object = StoredObject::find(view, name)?;
-    object.header.iter().for_each(|header| attribute_waste(view, &object.name, header));
     let cells = match &object.header {
         Some(header) if header.values_bytes() > room && selections.contains(&Selection::Siblings) => {
             Err(header.values_bytes())
         }
-        Some(header) => Ok(live_cells(view, header, selections)?),
-        None => Ok(LiveCells::default()),
+        Some(header) if !selections.is_empty() => {
+            attribute_waste(view, &object.name, header);
+            Ok(live_cells(view, header, selections)?)
+        }
+        _ => Ok(LiveCells::default()),
     };
     Ok((object, cells))
 }

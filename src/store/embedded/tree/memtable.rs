@@ -173,7 +173,7 @@ impl Memtable {
         &self.by_key[(hash >> 32) as usize % PARTS]
     }
 
-    #[inline]
+    #[inline(always)]
     fn with_row<T>(&self, hash: u64, key: &[u8], read: impl FnOnce(&Arc<Row>) -> T) -> Option<T> {
         self.part(hash).read().unwrap_or_else(PoisonError::into_inner).find(hash, |row| row.key == key).map(read)
     }
