@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::object_locks::ObjectLock;
-use super::{Engine, EngineError, Inner, ObjectPermit, WriteOptions};
+use super::{ClaimTurn, Engine, EngineError, Inner, ObjectPermit, WriteOptions};
 use crate::domain::expiry::Expiry;
 use crate::domain::key::ObjectName;
 use crate::domain::props::BucketProps;
 use crate::domain::quorum::Level;
-use crate::store::{Demand, OtherDatacenters, PreparedClaim, Replication};
+use crate::store::{Demand, OtherDatacenters, Replication};
 use crate::support::receipt::StoreError;
 
 impl Engine {
@@ -63,13 +62,6 @@ impl<'a> RemoteSteps<'a> {
         let Some(sending) = sending else { return Ok(()) };
         sending.await.map_err(|error| self.options.failure(self.props, error.into()))
     }
-}
-
-/// The right to claim an object, which one request of a server has at a time. A conditional write takes the object's
-/// lock before its claim, and a removal takes the claim first, so they would otherwise deadlock.
-pub(super) struct ClaimTurn<'a> {
-    _prepared: Option<PreparedClaim<'a>>,
-    _lock: ObjectLock<'a>,
 }
 
 impl Inner {

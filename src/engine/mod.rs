@@ -52,7 +52,6 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use self::clock::HybridClock;
-use self::datacenters::ClaimTurn;
 use self::large::LargeRequests;
 use self::object_locks::{ObjectLock, ObjectLocks};
 use self::reaper::Reaper;
@@ -69,7 +68,7 @@ use crate::domain::riak_clock::is_riak_clock;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::used_keys::{Attempt, KeyLimits};
 use crate::store::write_budget::WritePermit;
-use crate::store::{Demand, Snapshot, Store};
+use crate::store::{Demand, PreparedClaim, Snapshot, Store};
 use crate::support::budget::MemoryBudget;
 use crate::support::receipt::{Cause, Receipt};
 use crate::support::telemetry::measure::Measure;
@@ -266,6 +265,13 @@ struct ObjectPermit<'a> {
     _lock: ObjectLock<'a>,
     _write: Option<WritePermit>,
     _claim: Option<Box<ClaimTurn<'a>>>,
+}
+
+/// The right to claim an object, which one request of a server has at a time. A conditional write takes the object's
+/// lock before its claim, and a removal takes the claim first, so they would otherwise deadlock.
+struct ClaimTurn<'a> {
+    _prepared: Option<PreparedClaim<'a>>,
+    _lock: ObjectLock<'a>,
 }
 
 /// Makes the store sync at once when it is dropped.
