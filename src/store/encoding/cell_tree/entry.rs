@@ -26,7 +26,8 @@ const DETAIL_SHIFT: u8 = 4;
 /// The body begins with the index of the cell's actor. Otherwise that index is zero.
 const HAS_ACTOR: u8 = 0x80;
 
-const STRIDE_ENTRIES: usize = 8;
+const LONG_STRIDE_ENTRIES: usize = 16;
+const SHORT_STRIDE_ENTRIES: usize = 4;
 /// A shorter list is searched entry by entry. The unit tests use strides in small trees too.
 const STRIDE_BYTES_MIN: usize = if cfg!(test) { 0 } else { 512 };
 
@@ -82,14 +83,12 @@ pub(super) fn compare_names(a: &[u8], b: &[u8]) -> Ordering {
 #[inline(always)]
 pub(super) fn seek<'a>(
     entries: &mut &'a [u8],
-    compare: impl Fn(Entry<'a>) -> Option<Ordering>,
+    compare: impl Fn(Entry<'a>) -> Option<Ordering> + Copy,
 ) -> Option<Option<(Entry<'a>, &'a [u8])>> {
     // Skipping an entry costs much less than comparing it.
-    while entries.len() > STRIDE_BYTES_MIN
-        && let Some((last, after)) = stride(entries)
-        && compare(last)?.is_lt()
-    {
-        *entries = after;
+    if entries.len() > STRIDE_BYTES_MIN {
+        skip_strides::<LONG_STRIDE_ENTRIES>(entries, compare)?;
+        skip_strides::<SHORT_STRIDE_ENTRIES>(entries, compare)?;
     }
     while !entries.is_empty() {
         let mut after = *entries;
@@ -103,13 +102,31 @@ pub(super) fn seek<'a>(
     Some(None)
 }
 
-/// The last of the next [`STRIDE_ENTRIES`] entries, and the bytes after it. `None` if there are fewer.
-#[inline(never)]
-fn stride(mut entries: &[u8]) -> Option<(Entry<'_>, &[u8])> {
-    for _ in 1..STRIDE_ENTRIES {
-        Entry::take(&mut entries)?;
+/// Advances `N` entries at a time, while the last of them sorts before the key.
+#[inline(always)]
+fn skip_strides<'a, const N: usize>(
+    entries: &mut &'a [u8],
+    compare: impl Fn(Entry<'a>) -> Option<Ordering>,
+) -> Option<()> {
+    while let Some((last, after)) = stride::<N>(entries)
+        && compare(last)?.is_lt()
+    {
+        *entries = after;
     }
-    Some((Entry::take(&mut entries)?, entries))
+    Some(())
+}
+
+/// The last of the next `N` entries, and the bytes after it. `None` if there are fewer. A stride ends
+/// early at an entry whose length takes several bytes.
+#[inline(always)]
+fn stride<const N: usize>(entries: &[u8]) -> Option<(Entry<'_>, &[u8])> {
+    let mut length_at = 1;
+    for _ in 1..N {
+        let Some(&length @ ..0x80) = entries.get(length_at) else { break };
+        length_at += 2 + usize::from(length);
+    }
+    let mut rest = entries.get(length_at - 1..)?;
+    Some((Entry::take(&mut rest)?, rest))
 }
 
 impl<'a> Entry<'a> {

@@ -160,7 +160,7 @@ impl Merge<'_> {
     fn copy_until<'o>(
         &mut self,
         old: &mut &'o [u8],
-        compare: impl Fn(Entry<'o>) -> Option<Ordering>,
+        compare: impl Fn(Entry<'o>) -> Option<Ordering> + Copy,
     ) -> Option<Option<Entry<'o>>> {
         let before = *old;
         let found = seek(old, compare)?;

@@ -106,7 +106,9 @@ impl CellTree {
     ) -> Result<bool, StoreError> {
         let Some(first) = cells.first() else { return Ok(true) };
         let base = if self.count == 0 { first.dot.time } else { self.base };
-        sort_cells(cells, edit);
+        if cells.len() > 1 {
+            sort_cells(cells, edit);
+        }
         let out = scratch::buffer(self.entries().len() + CELL_BYTES * cells.len());
         let (dots, count) = (Dots { actors, base }, self.count as usize);
         let mut merge = Merge { edit, dots, bytes_max: size_max.bytes, out, count, is_too_large: false };
