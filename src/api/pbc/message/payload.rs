@@ -20,5 +20,11 @@ pub(crate) fn decode_optional<M: Message + Default>(code: Code, payload: Bytes) 
 }
 
 pub(super) fn encode(message: &impl Message) -> Bytes {
-    message.encode_to_vec().into()
+    // Most responses to writes are empty.
+    let mut encoded = match message.encoded_len() {
+        0 => return Bytes::new(),
+        length => Vec::with_capacity(length),
+    };
+    message.encode_raw(&mut encoded);
+    encoded.into()
 }

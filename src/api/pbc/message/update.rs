@@ -7,6 +7,7 @@ use prost::{DecodeError, Message};
 use super::fields::Field;
 use super::generated::extended::DtUpdateReq;
 use super::generated::{DtFetchReq, DtOp};
+use super::map_op::{merge_counter, merge_set};
 
 pub(super) fn decode(frame: &Bytes) -> Result<Box<DtUpdateReq>, DecodeError> {
     let mut request = Box::<DtUpdateReq>::default();
@@ -38,6 +39,8 @@ pub(super) fn decode_fetch(frame: &Bytes) -> Result<DtFetchReq, DecodeError> {
 
 fn merge_op(op: &mut DtOp, frame: &Bytes, encoded: &[u8]) -> Result<(), DecodeError> {
     merge(op, frame, encoded, |op, field| match field.number {
+        1 => merge_counter(&mut op.counter_op.get_or_insert_default().increment, field.bytes()?).map(|()| true),
+        2 => merge_set(op.set_op.get_or_insert_default(), frame, field.bytes()?).map(|()| true),
         3 => op.map_op.get_or_insert_default().merge_part(frame, field.bytes()?).map(|()| true),
         _ => Ok(false),
     })
@@ -96,7 +99,10 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(2000))]
 
         #[test]
-        fn the_result_equals_that_of_the_generated_decoder(frame in message(&[5, 3, 2]).prop_map(Bytes::from)) {
+        fn the_result_equals_that_of_the_generated_decoder(
+            frame in prop_oneof![message(&[5, 1, 1]), message(&[5, 2, 1]), message(&[5, 2, 2]), message(&[5, 3, 2])],
+        ) {
+            let frame = Bytes::from(frame);
             prop_assert_eq!(decode(&frame).ok().map(|request| *request), DtUpdateReq::decode(frame).ok());
         }
     }

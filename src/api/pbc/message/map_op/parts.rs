@@ -6,6 +6,7 @@ use prost::DecodeError;
 
 use super::wire::MapOp;
 use crate::api::pbc::message::fields::for_each;
+use crate::api::pbc::message::generated::SetOp;
 
 /// A `MapField`.
 #[derive(Clone, Copy, Default)]
@@ -19,7 +20,7 @@ pub(super) struct FieldParts<'a> {
 pub(super) struct UpdateParts<'a> {
     pub(super) field: Option<FieldParts<'a>>,
     pub(super) increment: Option<Option<i64>>,
-    pub(super) adds_and_removes: Option<(Vec<Bytes>, Vec<Bytes>)>,
+    pub(super) set_op: Option<SetOp>,
     pub(super) register: Option<&'a [u8]>,
     pub(super) flag: Option<i32>,
     pub(super) map_op: Option<Box<MapOp>>,
@@ -54,7 +55,7 @@ impl<'a> UpdateParts<'a> {
             |field| match field.number {
                 1 => self.field.get_or_insert_default().merge(field.bytes()?),
                 2 => merge_counter(self.increment.get_or_insert_default(), field.bytes()?),
-                3 => merge_set(self.adds_and_removes.get_or_insert_default(), element, field.bytes()?),
+                3 => merge_set(self.set_op.get_or_insert_default(), element, field.bytes()?),
                 4 => field.bytes().map(|value| self.register = Some(value)),
                 5 => field.varint().map(|number| self.flag = Some(number as i32)),
                 6 => self.map_op.get_or_insert_default().merge_part(element, field.bytes()?),
@@ -92,21 +93,25 @@ fn push(list: &mut Vec<Bytes>, item: Bytes) {
     list.push(item);
 }
 
-fn merge_counter(increment: &mut Option<i64>, message: &[u8]) -> Result<(), DecodeError> {
+pub(in crate::api::pbc::message) fn merge_counter(
+    increment: &mut Option<i64>,
+    message: &[u8],
+) -> Result<(), DecodeError> {
     for_each(message, |field| match field.number {
         1 => field.varint().map(|zigzag| *increment = Some((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64))),
         _ => Ok(()),
     })
 }
 
-fn merge_set(
-    (adds, removes): &mut (Vec<Bytes>, Vec<Bytes>),
-    element: &Bytes,
+/// Adds the members in `message`, which is a part of `frame`.
+pub(in crate::api::pbc::message) fn merge_set(
+    SetOp { adds, removes }: &mut SetOp,
+    frame: &Bytes,
     message: &[u8],
 ) -> Result<(), DecodeError> {
     for_each(message, |field| match field.number {
-        1 => field.bytes().map(|member| push(adds, element.slice_ref(member))),
-        2 => field.bytes().map(|member| push(removes, element.slice_ref(member))),
+        1 => field.bytes().map(|member| push(adds, frame.slice_ref(member))),
+        2 => field.bytes().map(|member| push(removes, frame.slice_ref(member))),
         _ => Ok(()),
     })
 }
@@ -119,7 +124,7 @@ mod tests {
     use prost::encoding::{WireType, encode_key, encode_varint};
 
     use super::*;
-    use crate::api::pbc::message::generated::{CounterOp, MapField, MapUpdate, SetOp};
+    use crate::api::pbc::message::generated::{CounterOp, MapField, MapUpdate};
 
     fn delimited(number: u32, content: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();
@@ -178,7 +183,7 @@ mod tests {
             let update = parts.merge(&element).ok().map(|()| MapUpdate {
                 field: parts.field.map(generated_field),
                 counter_op: parts.increment.map(|increment| CounterOp { increment }),
-                set_op: parts.adds_and_removes.map(|(adds, removes)| SetOp { adds, removes }),
+                set_op: parts.set_op,
                 register_op: parts.register.map(Bytes::copy_from_slice),
                 flag_op: parts.flag,
                 map_op: parts.map_op.map(|nested| *nested),

@@ -11,7 +11,7 @@ use super::parts::{FieldParts, UpdateParts};
 use super::wire::MapOp;
 use crate::api::pbc::message::generated::map_field::MapFieldType;
 use crate::api::pbc::message::generated::map_update::FlagOp;
-use crate::api::pbc::message::generated::{MapField, MapUpdate};
+use crate::api::pbc::message::generated::{MapField, MapUpdate, SetOp};
 use crate::domain::cell::{FieldKind, FieldName};
 use crate::domain::datatype::{FieldOperation, FieldUpdate, MapOperation, SetOperation};
 use crate::support::slices::{narrow, range_in};
@@ -84,7 +84,7 @@ impl Reader {
         let operation = match kind {
             MapFieldType::Counter => FieldOperation::Counter(update.increment.ok_or(missing)?.unwrap_or(1)),
             MapFieldType::Set => {
-                let (adds, removes) = update.adds_and_removes.take().ok_or(missing)?;
+                let SetOp { adds, removes } = update.set_op.take().ok_or(missing)?;
                 FieldOperation::Set(SetOperation { adds, removes })
             }
             // Only this operation may be missing: clients leave it out for a null value.
