@@ -25,6 +25,7 @@ use crate::domain::props::{
 };
 use crate::store::{Backoff, Store};
 use crate::support::receipt::{Receipt, StoreError};
+use crate::support::sorting::DynSort;
 use crate::support::telemetry::task;
 
 pub(crate) use self::creation::DeclaredType;
@@ -355,7 +356,10 @@ impl Buckets {
 
     /// All types by name, and whether they are active. The default type is not among them.
     pub fn types(&self) -> Vec<(Bytes, bool)> {
-        self.shared.known().types.iter().map(|(name, record)| (name.clone(), record.active)).collect()
+        let mut types: Vec<_> =
+            self.shared.known().types.iter().map(|(name, record)| (name.clone(), record.active)).collect();
+        types.dyn_sort();
+        types
     }
 
     /// Finds a type by name, even if it is not active.

@@ -124,7 +124,8 @@ struct BucketRecord {
 pub(super) struct Known {
     /// The version of the store's records that this shows.
     pub(super) version: u64,
-    pub(super) types: BTreeMap<Bytes, TypeRecord>,
+    /// Most requests look up their type, so this has a faster hash function.
+    pub(super) types: HashMap<Bytes, TypeRecord, ahash::RandomState>,
     pub(super) buckets: HashMap<BucketName, BucketEntry>,
     /// The [epochs](super::epochs) in the records of types and buckets.
     pub(super) type_epochs: HashMap<Bytes, u64>,

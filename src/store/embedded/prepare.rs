@@ -1,7 +1,7 @@
 //! Turns a write into the rows that it changes.
 
 use super::log_entry::{LogEntry, Trim};
-use super::objects::change::ObjectChange;
+use super::objects::change;
 use super::objects::read::StoredObject;
 use super::options::RowLimits;
 use super::tree::batch::Batch;
@@ -41,7 +41,7 @@ pub(super) fn add_to(
             if let LogEntry::Keyed(key, ..) = entry {
                 put_used_key(batch, key);
             }
-            ObjectChange::begin(batch, limits, name, found, delta.dot)?.apply(delta)?;
+            change::apply(batch, limits, name, found, delta)?;
         }
         LogEntry::UsedKeys(keys) => keys.iter().for_each(|key| put_used_key(batch, key)),
         LogEntry::TrimmedChanges(Trim { id, through, chunks }) => {

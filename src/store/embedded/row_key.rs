@@ -591,6 +591,7 @@ pub(super) fn table_of(table: u8, id: RowId) -> [u8; PREFIX_BYTES] {
 }
 
 /// A key that consists of parts. Every request makes keys, so this allocates exactly the bytes that a key needs.
+#[inline(always)]
 fn parts(table: u8, parts: &[&[u8]]) -> Vec<u8> {
     // Few parts have escaped bytes, so these are not counted first.
     let mut key = Vec::with_capacity(1 + parts.iter().map(|part| part.len() + PART_END_BYTES).sum::<usize>());

@@ -238,8 +238,11 @@ impl Reservation {
 }
 
 impl Drop for Reservation {
+    #[inline]
     fn drop(&mut self) {
-        self.try_resize(0);
+        if self.pool.is_some() {
+            self.try_resize(0);
+        }
     }
 }
 

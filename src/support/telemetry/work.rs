@@ -8,6 +8,7 @@ use std::pin::pin;
 use std::time::Instant;
 
 use futures_util::future::Either;
+use tracing::span::EnteredSpan;
 use tracing::{Instrument, Level, Span, debug_span, span_enabled};
 
 use super::operation::Operation;
@@ -98,14 +99,22 @@ fn add_time_since(began: Instant) {
 
 /// Runs some work of the store. If somebody reads the spans of requests, the work has its own span, and this measures
 /// the time.
+#[inline(always)]
 pub(crate) fn in_store<T>(work: impl FnOnce() -> T) -> T {
-    if !is_listened_to() {
-        return work();
+    let _timer = is_listened_to().then(|| StoreTimer { began: Instant::now(), _span: store_span().entered() });
+    work()
+}
+
+/// Adds its lifetime to the time of the store's work.
+struct StoreTimer {
+    began: Instant,
+    _span: EnteredSpan,
+}
+
+impl Drop for StoreTimer {
+    fn drop(&mut self) {
+        add_time_since(self.began);
     }
-    let began = Instant::now();
-    let result = store_span().in_scope(work);
-    add_time_since(began);
-    result
 }
 
 /// Does the same for a store that answers over a network.

@@ -33,6 +33,14 @@ pub enum Answer {
     Handshake(Reply),
 }
 
+/// An [`Answer`] without its receipt, which would make it expensive to move.
+pub(crate) enum Response {
+    Reply(Reply),
+    LastReply(Reply),
+    Stream(Replies),
+    Handshake(Reply),
+}
+
 /// Waits until a reply may be sent: until everything that it depends on is durable. It is cancellation safe.
 ///
 /// # Errors
@@ -45,16 +53,32 @@ impl Service {
     /// Answers the request with this code and payload.
     pub async fn answer(&self, state: &mut ClientState, code: u8, payload: &Bytes) -> Answer {
         let mut receipt = Receipt::default();
+        match self.respond(state, code, payload, &mut receipt).await {
+            Response::Reply(reply) => Answer::Reply(reply, receipt),
+            Response::LastReply(reply) => Answer::LastReply(reply, receipt),
+            Response::Stream(replies) => Answer::Stream(replies),
+            Response::Handshake(reply) => Answer::Handshake(reply),
+        }
+    }
+
+    /// Like [`answer`](Self::answer), but fills in the caller's new receipt. Streams and handshakes do not need it.
+    pub(crate) async fn respond(
+        &self,
+        state: &mut ClientState,
+        code: u8,
+        payload: &Bytes,
+        receipt: &mut Receipt,
+    ) -> Response {
         // An error can quote much of a large request, so the request keeps its memory share until the reply is built.
         let mut turn = Turn::default();
         // Pinning the large future here avoids moving it.
-        let executed = caught("a request", pin!(self.execute(state, code, payload, &mut turn, &mut receipt))).await;
+        let executed = caught("a request", pin!(self.execute(state, code, payload, &mut turn, receipt))).await;
 
         let raw_request = || RawRequest { caller: state.caller, code, payload: payload.clone() };
         match executed.unwrap_or_else(|panicked| Err(panicked.into())) {
-            Ok(Outcome::Reply(reply)) => Answer::Reply(reply, receipt),
-            Ok(Outcome::Stream(stream)) => Answer::Stream(stream.begin(raw_request())),
-            Ok(Outcome::Handshake(reply)) => Answer::Handshake(reply),
+            Ok(Outcome::Reply(reply)) => Response::Reply(reply),
+            Ok(Outcome::Stream(stream)) => Response::Stream(stream.begin(raw_request())),
+            Ok(Outcome::Handshake(reply)) => Response::Handshake(reply),
             Err(refusal) => refuse(&raw_request(), refusal, receipt),
         }
     }
@@ -86,11 +110,11 @@ impl Service {
 }
 
 /// Logs why a request failed, and builds its error reply.
-fn refuse(request: &RawRequest, refusal: Refusal, receipt: Receipt) -> Answer {
+fn refuse(request: &RawRequest, refusal: Refusal, receipt: &Receipt) -> Response {
     let refusal = if receipt.is_applied() { Refusal::Applied(Box::new(refusal)) } else { refusal };
     request.log(&refusal);
     let reply = error::reply(&refusal);
-    if error::closes(&refusal) { Answer::LastReply(reply, receipt) } else { Answer::Reply(reply, receipt) }
+    if error::closes(&refusal) { Response::LastReply(reply) } else { Response::Reply(reply) }
 }
 
 /// Describes a request for logs and traces.

@@ -24,14 +24,14 @@ use crate::api::pbc::frame::{self, Frame, FrameCodec, FrameError};
 use crate::api::pbc::message::Reply;
 use crate::api::pbc::message::code::{Code, Direction};
 use crate::api::pbc::service::{
-    Answer, ClientState, Replies, Service, frame_over_limit, frame_too_large, request_info, settled, stream_failure,
+    ClientState, Replies, Response, Service, frame_over_limit, frame_too_large, request_info, settled, stream_failure,
 };
 use crate::support::budget::Reservation;
 use crate::support::door::{Budget, Door, SMALL_BYTES_MAX, Share, Stream};
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::request::{AnsweredTrace, RequestInfo, RequestLog, RequestTrace};
 use crate::support::telemetry::requests::{Meter, Outcome, RequestKind};
-use crate::support::telemetry::work::{Work, counted};
+use crate::support::telemetry::work::counted;
 
 /// The largest number of bytes that one read returns.
 const READ_BYTES: usize = 16 * 1024;
@@ -271,20 +271,25 @@ impl<S: Stream> Connection<S> {
         let log = RequestLog { slow: self.options.slow_request, all: self.options.access_log };
         let trace = RequestTrace::begin(log, frame.payload.len(), || self.request_info(&frame));
         let meter = Meter::begin(KINDS[usize::from(frame.code)], trace.began());
-        let (answer, work) = self.ask(&frame, &trace).await?;
-        let (reply, mut receipt, end) = match answer {
-            Answer::Reply(reply, receipt) => (reply, receipt, None),
-            Answer::LastReply(reply, receipt) => (reply, receipt, Some(End::Refused)),
+        let mut receipt = Receipt::default();
+        let (response, work) = {
+            // These futures are large. Pinned here, they are not moved.
+            let responding = pin!(self.service.respond(&mut self.state, frame.code, &frame.payload, &mut receipt));
+            self.peer.attend(pin!(counted(trace.span(), Some(trace.began()), responding))).await?
+        };
+        let (reply, end) = match response {
+            Response::Reply(reply) => (reply, None),
+            Response::LastReply(reply) => (reply, Some(End::Refused)),
             // Bytes that were sent in plain text must not count as sent over TLS.
-            Answer::Handshake(_) if self.has_unread().await => return Ok(Some(End::Refused)),
-            Answer::Handshake(reply) => (reply, Receipt::default(), Some(End::Handshake)),
-            Answer::Stream(replies) => {
+            Response::Handshake(_) if self.has_unread().await => return Ok(Some(End::Refused)),
+            Response::Handshake(reply) => (reply, Some(End::Handshake)),
+            Response::Stream(replies) => {
                 let now = time::Instant::now();
                 let _answered = meter.answered(now, Outcome::Stream, &work);
                 let mut trace = trace.answered(now, 0, "stream", work, || self.request_info(&frame));
                 trace.show(|| self.service.sight(&self.state, frame.code, &frame.payload, true));
                 // A slow client can make a stream last long. Other connections must not wait for that.
-                drop(share);
+                drop((share, receipt));
                 self.stream(replies, &mut trace).await?;
                 return Ok(None);
             }
@@ -314,14 +319,6 @@ impl<S: Stream> Connection<S> {
 
     fn request_info(&self, frame: &Frame) -> RequestInfo {
         request_info(&self.state, frame.code, &frame.payload)
-    }
-
-    /// Has the service answer a request. Also returns the work that it has cost the store.
-    async fn ask(&mut self, frame: &Frame, trace: &RequestTrace) -> io::Result<(Answer, Work)> {
-        // These futures are large. Pinned here, they are not moved.
-        let answering = pin!(self.service.answer(&mut self.state, frame.code, &frame.payload));
-        let answering = pin!(counted(trace.span(), Some(trace.began()), answering));
-        self.peer.attend(answering).await
     }
 
     /// Sends the replies of a stream when they are ready, several in one write if possible. If a reply can never be

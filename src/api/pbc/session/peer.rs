@@ -15,7 +15,10 @@
 //!
 //! The connection reads nothing to find this out. Further requests stay in the system's buffers, which are bounded.
 
+use std::future::poll_fn;
 use std::io;
+use std::pin::pin;
+use std::task::Poll;
 use std::time::Duration;
 
 use super::pipeline::Pipeline;
@@ -39,6 +42,10 @@ impl<S: Stream> Peer<S> {
     /// # Errors
     /// When the peer has left, or leaves replies unread for too long.
     pub(super) async fn attend<T>(&mut self, work: impl Future<Output = T>) -> io::Result<T> {
+        let mut work = pin!(work);
+        if let Poll::Ready(done) = poll_fn(|context| Poll::Ready(work.as_mut().poll(context))).await {
+            return Ok(done);
+        }
         tokio::select! {
             biased;
             done = work => Ok(done),

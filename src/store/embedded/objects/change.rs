@@ -29,16 +29,14 @@ use crate::support::receipt::StoreError;
 use crate::support::sorting::DynSort;
 
 /// Turns a delta into changed rows of one object.
-pub(crate) struct ObjectChange<'a> {
+struct ObjectChange<'a> {
     batch: &'a mut Batch,
     limits: RowLimits,
     object: &'a ObjectName,
     /// The dot of the delta. It is the id of new rows, since no other delta has it.
     dot: Dot,
-    name: RowKey,
-    header: Header,
-    /// The header's row before the change.
-    stored: Option<Bytes>,
+    name: &'a RowKey,
+    header: &'a mut Header,
     /// Few objects have index entries, and even empty sets take time to drop.
     indexed: Option<Box<IndexChanges>>,
     /// The latest last-modified time of the values that are removed.
@@ -95,33 +93,38 @@ fn has_long_names<'a>(paths: impl Iterator<Item = &'a Path>) -> bool {
     paths.flat_map(Path::fields).try_fold(NAMES_BYTES_MAX, |left, field| left.checked_sub(field.name.len())).is_none()
 }
 
-impl<'a> ObjectChange<'a> {
-    /// Begins to change an object. The caller may have read it already.
-    ///
-    /// # Errors
-    /// When it cannot be read.
-    #[inline]
-    pub(crate) fn begin(
-        batch: &'a mut Batch,
-        limits: RowLimits,
-        object: &'a ObjectName,
-        found: Option<Box<StoredObject>>,
-        dot: Dot,
-    ) -> Result<Self, StoreError> {
-        let found = match found {
-            Some(found) => found,
-            None => StoredObject::find(batch, object)?,
-        };
-        let StoredObject { name, row: stored, header } = *found;
-        let header = header.unwrap_or_else(|| Header::new(RowId::of(dot)));
-        Ok(Self { batch, limits, object, dot, name, header, stored, indexed: None, ended_modified: None })
+/// Adds the rows that a delta changes to the batch. The caller may have read the object already.
+///
+/// # Errors
+/// When a necessary row cannot be read. The batch must not be used then.
+pub(crate) fn apply(
+    batch: &mut Batch,
+    limits: RowLimits,
+    object: &ObjectName,
+    found: Option<Box<StoredObject>>,
+    delta: &Delta,
+) -> Result<(), StoreError> {
+    let mut found = match found {
+        Some(found) => found,
+        None => StoredObject::find(batch, object)?,
+    };
+    let StoredObject { name, row: before, header } = &mut *found;
+    let header = header.get_or_insert_with(|| Header::new(RowId::of(delta.dot)));
+    ObjectChange { batch, limits, object, dot: delta.dot, name, header, indexed: None, ended_modified: None }
+        .apply(delta)?;
+    let after = (!header.is_empty()).then(|| header.encode(name));
+    if let (Some(before), Some(after)) = (&before, &after) {
+        batch.view().garbage().note_replaced(before.len(), after.len());
     }
+    if *before != after {
+        batch.finish(found.name.row, after);
+    }
+    Ok(())
+}
 
-    /// Adds the changed rows to the batch.
-    ///
-    /// # Errors
-    /// When a necessary row cannot be read. The batch must not be used then.
-    pub(crate) fn apply(mut self, delta: &Delta) -> Result<(), StoreError> {
+impl ObjectChange<'_> {
+    /// Changes the decoded header, and adds all other changed rows to the batch.
+    fn apply(&mut self, delta: &Delta) -> Result<(), StoreError> {
         if let Body::PackedV4(_) = self.header.body {
             self.header.upgrade()?;
         }
@@ -153,15 +156,7 @@ impl<'a> ObjectChange<'a> {
             }
             cells.iter().try_for_each(|cell| self.put_row(cell))?;
         }
-        self.write_index()?;
-        let header = (!self.header.is_empty()).then(|| self.header.encode(&self.name));
-        if let (Some(before), Some(after)) = (&self.stored, &header) {
-            self.batch.view().garbage().note_replaced(before.len(), after.len());
-        }
-        if self.stored != header {
-            self.batch.finish(self.name.row, header);
-        }
-        Ok(())
+        self.write_index()
     }
 
     fn expect_rows_of(&mut self, delta: &Delta) {
@@ -173,7 +168,7 @@ impl<'a> ObjectChange<'a> {
     /// Lists the actor of a data type's cell. Returns false for the presence of the root, which only the header stores.
     #[inline(always)]
     fn note_in_header(&mut self, cell: &Cell) -> bool {
-        let (Dot { actor, time }, header) = (cell.dot, &mut self.header);
+        let (Dot { actor, time }, header) = (cell.dot, &mut *self.header);
         header.data_type.get_or_insert_with(|| RowId::of(self.dot));
         let presence = cell.key.is_root_presence().then_some(time);
         match header.actors.iter_mut().find(|(listed, _)| *listed == actor) {
@@ -231,7 +226,7 @@ impl<'a> ObjectChange<'a> {
         if row_value::time_at(self.batch, row)?.is_some_and(|stored| stored >= dot.time) {
             return Ok(true);
         }
-        let floors = floors::floors_above(self.batch, &self.header, data_type, &key.path)?;
+        let floors = floors::floors_above(self.batch, self.header, data_type, &key.path)?;
         Ok(floors.iter().any(|floor| floor.covers(key, *dot)))
     }
 
@@ -293,7 +288,7 @@ impl<'a> ObjectChange<'a> {
         self.ended_modified = self.ended_modified.max(latest_modified(&gone));
         for sibling in gone {
             if sibling.indexed {
-                let content = read::plain_value(self.batch, &self.header, &sibling)?;
+                let content = read::plain_value(self.batch, self.header, &sibling)?;
                 self.indexed.get_or_insert_default().ended.extend(content.index_entries());
             }
             self.write_sibling(sibling.slot, None);
@@ -310,7 +305,7 @@ impl<'a> ObjectChange<'a> {
         let goes_back = modified < self.ended_modified;
         if goes_back {
             for sibling in self.header.siblings.iter().filter(|sibling| sibling.indexed) {
-                let content = read::plain_value(self.batch, &self.header, sibling)?;
+                let content = read::plain_value(self.batch, self.header, sibling)?;
                 self.indexed.get_or_insert_default().begun.extend(content.index_entries());
             }
         }
@@ -329,7 +324,7 @@ impl<'a> ObjectChange<'a> {
             return Ok(());
         }
         for sibling in self.header.siblings.iter().filter(|sibling| sibling.indexed) {
-            let content = read::plain_value(self.batch, &self.header, sibling)?;
+            let content = read::plain_value(self.batch, self.header, sibling)?;
             content.index_entries().for_each(|entry| {
                 ended.remove(&entry);
             });
@@ -382,7 +377,7 @@ impl<'a> ObjectChange<'a> {
             _ => match self.rows_ended(data_type, path, (!ends_all).then_some(context))? {
                 Some(rows) => rows.into_iter().try_for_each(|row| self.batch.write_unread(row, None))?,
                 None if ends_all || self.put_floors(data_type, path, context)? => {
-                    let (key, value) = row_value::queued_sweep(data_type, path, &self.name);
+                    let (key, value) = row_value::queued_sweep(data_type, path, self.name);
                     self.batch.queue(key, value);
                 }
                 None => {}

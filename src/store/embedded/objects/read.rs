@@ -41,8 +41,11 @@ impl StoredObject {
     pub(crate) fn find(view: &dyn View, name: &ObjectName) -> Result<Box<Self>, StoreError> {
         let name = row_key::name(name);
         let row = view.get(&name.row)?;
-        let header = row.as_ref().map(Header::of_row).transpose()?;
-        Ok(Box::new(Self { name, row, header }))
+        let mut found = Box::new(Self { name, row, header: None });
+        if let Some(row) = &found.row {
+            found.header = Some(Header::of_row(row)?);
+        }
+        Ok(found)
     }
 }
 

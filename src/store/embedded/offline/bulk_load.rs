@@ -13,7 +13,7 @@ use crate::domain::key::ObjectName;
 use crate::domain::presence::presence_of;
 use crate::store::BulkLoad;
 use crate::store::embedded::maps::codec::encode_state;
-use crate::store::embedded::objects::change::ObjectChange;
+use crate::store::embedded::objects::change;
 use crate::store::embedded::objects::header::Header;
 use crate::store::embedded::objects::read::StoredObject;
 use crate::store::embedded::options::RowLimits;
@@ -107,7 +107,7 @@ impl BulkLoad for TableLoad<'_> {
         let row = open.header.as_ref().map(|(_, row)| row.clone());
         let header = row.as_ref().map(Header::of_row).transpose()?;
         let found = Box::new(StoredObject { name: row_key::name(&open.name), row, header });
-        ObjectChange::begin(&mut batch, self.limits, &open.name, Some(found), self.dot)?.apply(&delta)?;
+        change::apply(&mut batch, self.limits, &open.name, Some(found), &delta)?;
         for (key, value) in batch.into_rows() {
             match key.starts_with(row_key::names()) {
                 true => open.header = Some((key, value)),
