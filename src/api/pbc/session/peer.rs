@@ -42,15 +42,13 @@ impl<S: Stream> Peer<S> {
     /// # Errors
     /// When the peer has left, or leaves replies unread for too long.
     pub(super) async fn attend<T>(&mut self, work: impl Future<Output = T>) -> io::Result<T> {
-        let mut work = pin!(work);
-        if let Poll::Ready(done) = poll_fn(|context| Poll::Ready(work.as_mut().poll(context))).await {
-            return Ok(done);
-        }
-        tokio::select! {
-            biased;
-            done = work => Ok(done),
-            ended = self.serve() => Err(ended),
-        }
+        let (mut work, mut serving) = (pin!(work), pin!(self.serve()));
+        // `select!` would move both futures, which are large.
+        poll_fn(|context| match work.as_mut().poll(context) {
+            Poll::Ready(done) => Poll::Ready(Ok(done)),
+            Poll::Pending => serving.as_mut().poll(context).map(Err),
+        })
+        .await
     }
 
     /// Writes replies when they may be sent. Ends only when the peer has left.
@@ -107,5 +105,24 @@ impl<S: Stream> Peer<S> {
             self.write_next().await?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use tokio::net::{TcpListener, TcpStream};
+    use tokio::task::yield_now;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn work_that_yields_gives_other_connections_their_turn() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let mut peer = Peer::new(stream, Pipeline::default(), Duration::MAX);
+        let mut attending = pin!(peer.attend(yield_now()));
+        assert!(attending.as_mut().now_or_never().is_none());
+        attending.await.unwrap();
     }
 }
