@@ -80,7 +80,8 @@ pub(super) fn compare_names(a: &[u8], b: &[u8]) -> Ordering {
 }
 
 /// Advances past the entries that sort before some key. Returns the next entry if it has that key, with the bytes after it.
-#[inline(always)]
+// In a debug build, inlining would enlarge the frames of a recursive merge until the stack overflows.
+#[cfg_attr(not(debug_assertions), inline(always))]
 pub(super) fn seek<'a>(
     entries: &mut &'a [u8],
     compare: impl Fn(Entry<'a>) -> Option<Ordering> + Copy,
@@ -102,7 +103,7 @@ pub(super) fn seek<'a>(
     Some(None)
 }
 
-/// Advances `N` entries at a time, while the last of them sorts before the key.
+/// Advances up to `N` entries at a time, while the last of them sorts before the key.
 #[inline(always)]
 fn skip_strides<'a, const N: usize>(
     entries: &mut &'a [u8],
@@ -116,8 +117,8 @@ fn skip_strides<'a, const N: usize>(
     Some(())
 }
 
-/// The last of the next `N` entries, and the bytes after it. `None` if there are fewer. A stride ends
-/// early at an entry whose length takes several bytes.
+/// The last entry of a stride, and the bytes after it. A stride ends after `N` entries, or at an entry whose length takes
+/// several bytes. `None` if the list ends first.
 #[inline(always)]
 fn stride<const N: usize>(entries: &[u8]) -> Option<(Entry<'_>, &[u8])> {
     let mut length_at = 1;
