@@ -33,8 +33,8 @@ type List = SmallVec<[Held; 1]>;
 struct Held {
     /// The hash of the object's name. In the very rare case that two objects have the same one, they share the lock.
     object: u64,
-    /// The others who want the lock, in the order in which they asked.
-    waiting: VecDeque<oneshot::Sender<()>>,
+    /// The others who want the lock, in the order in which they asked. Even an empty queue takes time to drop.
+    waiting: Option<VecDeque<oneshot::Sender<()>>>,
 }
 
 /// The lock of one object. It is released when this is dropped.
@@ -75,15 +75,16 @@ impl ObjectLocks {
     fn take(&self, object: u64) -> Option<oneshot::Receiver<()>> {
         let mut list = self.list(object);
         let Some(held) = list.iter_mut().find(|held| held.object == object) else {
-            list.push(Held { object, waiting: VecDeque::new() });
+            list.push(Held { object, waiting: None });
             return None;
         };
+        let queue = held.waiting.get_or_insert_default();
         // Before the queue grows, those who have given up leave it.
-        if held.waiting.len() == held.waiting.capacity() {
-            held.waiting.retain(|waiting| !waiting.is_closed());
+        if queue.len() == queue.capacity() {
+            queue.retain(|waiting| !waiting.is_closed());
         }
         let (pass, turn) = oneshot::channel();
-        held.waiting.push_back(pass);
+        queue.push_back(pass);
         Some(turn)
     }
 
@@ -91,7 +92,7 @@ impl ObjectLocks {
     fn release(&self, object: u64) {
         let mut list = self.list(object);
         let Some(at) = list.iter().position(|held| held.object == object) else { return };
-        while let Some(next) = list[at].waiting.pop_front() {
+        while let Some(next) = list[at].waiting.as_mut().and_then(VecDeque::pop_front) {
             // This fails if the next one has given up.
             if next.send(()).is_ok() {
                 return;
@@ -197,7 +198,7 @@ mod tests {
             assert!(locks.lock(&name(1), Duration::ZERO).await.is_err());
         }
         let list = locks.list(locks.hasher.hash_one(name(1)));
-        assert!(list[0].waiting.capacity() < 100);
+        assert!(list[0].waiting.as_ref().unwrap().capacity() < 100);
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

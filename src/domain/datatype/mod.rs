@@ -209,8 +209,10 @@ impl Operation {
             Self::Hll(_) => plan.see(root, Element::Hll),
             Self::Map(operation) => plan.map(&root, operation),
         }
-        plan.selections.sort();
-        plan.selections.dedup_by(|a, b| matches!(a, Selection::Key(key) if b.takes(key)));
+        if plan.selections.len() > 1 {
+            plan.selections.sort();
+            plan.selections.dedup_by(|a, b| matches!(a, Selection::Key(key) if b.takes(key)));
+        }
         plan.selections.push(Selection::Siblings);
         plan.selections
     }

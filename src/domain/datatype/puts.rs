@@ -16,7 +16,8 @@ pub(super) struct Puts {
     few: Vec<Cell>,
     /// A Bloom filter of the inserted keys. Most keys are new, and need no search.
     filter: u64,
-    in_order: BTreeMap<CellKey, Payload>,
+    /// Even an empty map takes time to drop.
+    in_order: Option<BTreeMap<CellKey, Payload>>,
 }
 
 #[inline(always)]
@@ -30,11 +31,12 @@ impl Puts {
     pub(super) fn new(dot: Dot, expected: usize) -> Self {
         let mut few = Vec::with_capacity(FEW_MAX.min(1 + expected));
         few.push(Cell { key: CellKey { path: Path::root(), element: Element::Presence }, dot, payload: Payload::Mark });
-        Self { dot, filter: filter_bit(&few[0].key), few, in_order: BTreeMap::new() }
+        Self { dot, filter: filter_bit(&few[0].key), few, in_order: None }
     }
 
+    #[inline(always)]
     pub(super) fn get(&self, key: &CellKey) -> Option<&Payload> {
-        self.position(key).map(|at| &self.few[at].payload).or_else(|| self.in_order.get(key))
+        self.position(key).map(|at| &self.few[at].payload).or_else(|| self.in_order.as_ref()?.get(key))
     }
 
     #[inline(always)]
@@ -56,7 +58,7 @@ impl Puts {
     /// Inserts cells without values.
     pub(super) fn mark(&mut self, keys: impl ExactSizeIterator<Item = CellKey>) {
         // `append` rebuilds the whole map, which pays only if the map grows by a large part.
-        if keys.len() < MANY_MEMBERS_MIN.max(self.in_order.len()) {
+        if keys.len() < MANY_MEMBERS_MIN.max(self.in_order.as_ref().map_or(0, BTreeMap::len)) {
             return keys.for_each(|key| self.insert(key, Payload::Mark));
         }
         // A map that is built at once takes two thirds of the memory that it takes when members are inserted in order.
@@ -82,10 +84,9 @@ impl Puts {
     /// All cells. The presence of the root is the first.
     pub(super) fn into_cells(self) -> Vec<Cell> {
         let Self { dot, few, in_order, .. } = self;
-        if in_order.is_empty() {
-            few
-        } else {
-            in_order.into_iter().map(|(key, payload)| Cell { key, dot, payload }).collect()
+        match in_order {
+            None => few,
+            Some(in_order) => in_order.into_iter().map(|(key, payload)| Cell { key, dot, payload }).collect(),
         }
     }
 
@@ -98,7 +99,8 @@ impl Puts {
     }
 
     fn in_order(&mut self) -> &mut BTreeMap<CellKey, Payload> {
-        self.in_order.extend(self.few.drain(..).map(|cell| (cell.key, cell.payload)));
-        &mut self.in_order
+        let in_order = self.in_order.get_or_insert_default();
+        in_order.extend(self.few.drain(..).map(|cell| (cell.key, cell.payload)));
+        in_order
     }
 }

@@ -596,7 +596,9 @@ fn parts(table: u8, parts: &[&[u8]]) -> Vec<u8> {
     // Few parts have escaped bytes, so these are not counted first.
     let mut key = Vec::with_capacity(1 + parts.iter().map(|part| part.len() + PART_END_BYTES).sum::<usize>());
     key.push(table);
-    parts.iter().for_each(|part| put_part(&mut key, part));
+    for part in parts {
+        put_part(&mut key, part);
+    }
     key.shrink_to_fit();
     key
 }

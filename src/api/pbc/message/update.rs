@@ -1,5 +1,5 @@
-//! Decodes `DtUpdateReq` and `DtFetchReq`. Slicing the names and the map operation directly out of the frame takes half
-//! the time of the generated decoder, which handles all other fields.
+//! Decodes `DtUpdateReq` and `DtFetchReq`. Slicing the names and the counter, set or map operation directly out of the
+//! frame takes half the time of the generated decoder, which handles all other fields.
 
 use bytes::Bytes;
 use prost::{DecodeError, Message};

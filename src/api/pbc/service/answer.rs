@@ -20,7 +20,7 @@ use crate::support::telemetry::monitor::Sighting;
 use crate::support::telemetry::request::RequestInfo;
 use crate::support::telemetry::task::caught;
 
-/// The answer to a request. The connection sends a reply when [`settled`] allows it for the reply's receipt.
+/// The answer to a request. A reply may be sent when [`settled`] allows it for the reply's receipt.
 #[derive(Debug)]
 pub enum Answer {
     /// One reply.
@@ -33,7 +33,7 @@ pub enum Answer {
     Handshake(Reply),
 }
 
-/// An [`Answer`] without its receipt, which would make it expensive to move.
+/// An [`Answer`] without the receipt, which is large and stays with the connection.
 pub(crate) enum Response {
     Reply(Reply),
     LastReply(Reply),
@@ -50,7 +50,7 @@ pub async fn settled(receipt: &mut Receipt) -> Result<(), Reply> {
 }
 
 impl Service {
-    /// Answers the request with this code and payload.
+    /// Answers the request with this code and payload, for a caller that has no connection.
     pub async fn answer(&self, state: &mut ClientState, code: u8, payload: &Bytes) -> Answer {
         let mut receipt = Receipt::default();
         match self.respond(state, code, payload, &mut receipt).await {

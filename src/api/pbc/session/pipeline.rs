@@ -63,7 +63,7 @@ pub(super) struct ReplyFrame {
 }
 
 impl ReplyFrame {
-    #[inline]
+    #[inline(always)]
     pub(super) fn new(reply: Reply) -> io::Result<Self> {
         let code = reply.code().number();
         let parts = match reply {
@@ -86,6 +86,7 @@ impl ReplyFrame {
     }
 
     /// Gives the frame the trace of its request.
+    #[inline(always)]
     pub(super) fn watch(&mut self, trace: AnsweredTrace, answered: Answered) {
         self.trace = trace;
         self.answered = Some(answered);

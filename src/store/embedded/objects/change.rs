@@ -28,7 +28,7 @@ use crate::store::encoding::cell_tree::{Actors, CellTree, Edit, EditedCells, Tre
 use crate::support::receipt::StoreError;
 use crate::support::sorting::DynSort;
 
-/// Turns a delta into changed rows of one object.
+/// The state of an object while a delta is applied to it.
 struct ObjectChange<'a> {
     batch: &'a mut Batch,
     limits: RowLimits,

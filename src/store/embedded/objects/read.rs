@@ -41,11 +41,8 @@ impl StoredObject {
     pub(crate) fn find(view: &dyn View, name: &ObjectName) -> Result<Box<Self>, StoreError> {
         let name = row_key::name(name);
         let row = view.get(&name.row)?;
-        let mut found = Box::new(Self { name, row, header: None });
-        if let Some(row) = &found.row {
-            found.header = Some(Header::of_row(row)?);
-        }
-        Ok(found)
+        let header = row.as_ref().map(Header::of_row).transpose()?;
+        Ok(Box::new(Self { name, row, header }))
     }
 }
 
@@ -194,7 +191,9 @@ fn add_presence(header: &Header, cells: &mut Vec<Cell>) {
 
 /// The selected live cells.
 fn live_cells(view: &TreeView, header: &Header, selections: &[Selection]) -> Result<LiveCells, StoreError> {
-    let (mut cells, mut keys) = (Vec::with_capacity(selections.len()), CellKeys::default());
+    let expected =
+        |selection: &Selection| if matches!(selection, Selection::Siblings) { header.siblings.len() } else { 1 };
+    let (mut cells, mut keys) = (Vec::with_capacity(selections.iter().map(expected).sum()), CellKeys::default());
     for selection in selections {
         if matches!(selection, Selection::Subtree(path) if path.fields().is_empty()) {
             add_presence(header, &mut cells);

@@ -34,7 +34,7 @@ pub(crate) struct Changes {
 
 impl From<ChangedRows> for Changes {
     fn from(rows: ChangedRows) -> Self {
-        Self { rows, ..Self::default() }
+        Self { rows, last: None, bulks: Vec::new() }
     }
 }
 

@@ -1,5 +1,5 @@
 //! Decodes the elements of a map operation. They borrow from the frame, and mean the same as the generated `MapField`
-//! and `MapUpdate`, which are slower.
+//! and `MapUpdate`, which are slower. Counters and sets outside a map use the same decoders.
 
 use bytes::Bytes;
 use prost::DecodeError;

@@ -30,7 +30,7 @@ impl Reader {
             return Err(MapOpError::TooDeep { depth_max: self.depth_max });
         }
         let updates = Vec::with_capacity(map_op.second.len() + map_op.third.len());
-        let mut operation = MapOperation { updates, ..MapOperation::default() };
+        let mut operation = MapOperation { adds: Vec::new(), removes: Vec::new(), updates };
         for element in &map_op.first {
             let field = FieldParts::decode(element).map_err(|error| named::<MapField>(element, error))?;
             operation.adds.push(field_name(element, field)?);
