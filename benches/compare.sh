@@ -6,7 +6,7 @@
 #   -s SECONDS   the length of each turn (default: 3)
 #   -k KEYS      the number of keys (default: 10000)
 #   -K KEYS      a different number for the second server. Each turn then waits until both servers are idle
-#   -d DIR       a directory on the disk to use (default: target)
+#   -d DIR       a directory on the disk to use (default: target). On a tmpfs, such as /dev/shm, syncs cost almost nothing
 #   -p PROGRAM   another Ombak binary, which replaces Valkey
 #   -c           also counts system calls and context switches, which slows both servers. It needs perf, and usually root
 #   -l           lists the cases. CASE is a name, or a pattern such as 'counter-*' (default: all)
@@ -128,10 +128,14 @@ latency() { # workload
     done
 }
 
+sync_time_us() { # percentile
+    "$OMBAK" bench fsync --value-bytes 128 --dir "$work" --seconds "$seconds" --json | json_number "$1"
+}
+
 # Divides the p99 latency of increments by that of the disk alone.
 p99_over_fsync() {
     local disk
-    disk=$("$OMBAK" bench fsync --value-bytes 128 --dir "$work" --seconds "$seconds" --json | json_number p99)
+    disk=$(sync_time_us p99)
     record 'append and fdatasync, us' "$disk"
     for server in "${order[@]}"; do
         load "$server" counter 64 closed 1 "$seconds"
@@ -159,6 +163,7 @@ for server in "${order[@]}"; do
 done
 echo "$("$OMBAK" --version) against $("${other:-$rival-server}" --version | cut -d' ' -f1-3); $(nproc) processors, $(uname -sr)"
 echo "$rounds rounds of $seconds s on $(df --output=fstype "$work" | tail -1); load average before: $(cut -d' ' -f1-3 /proc/loadavg)"
+echo "an append and its fdatasync take $(sync_time_us p50) us (median)"
 for round in $(seq "$rounds"); do
     for name in "${cases[@]}"; do
         case $name in
