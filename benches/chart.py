@@ -30,7 +30,7 @@ def chart(table: list[Row]) -> Iterator[str]:
     bottom = TOP + ROW * len(table)
     yield f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{bottom + 30}" font-family="sans-serif" font-size="14">'
     yield '<rect width="100%" height="100%" fill="white"/>'
-    yield '<text x="12" y="24" font-weight="bold">Throughput of the packaged build divided by that of Valkey: median and range</text>'
+    yield '<text x="12" y="24" font-weight="bold">Throughput of the release build divided by that of Valkey: median and range</text>'
     for number, row in enumerate(table):
         y = TOP + ROW * number + ROW // 2
         least, most = LEFT + row.least * scale, LEFT + row.most * scale
