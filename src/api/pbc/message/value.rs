@@ -253,7 +253,7 @@ impl EncodedReply {
         Self { code: Code::DtUpdateResp, head: reply.encode_to_vec().into(), value: value.encoded }
     }
 
-    pub(super) fn whole(code: Code, payload: Bytes) -> Self {
+    pub(crate) fn whole(code: Code, payload: Bytes) -> Self {
         Self { code, head: payload, value: Bytes::new() }
     }
 

@@ -36,6 +36,8 @@ pub enum Answer {
 /// An [`Answer`] without the receipt, which is large and stays with the connection.
 pub(crate) enum Response {
     Reply(Reply),
+    /// A `DtUpdateResp` without fields.
+    Updated,
     LastReply(Reply),
     Stream(Replies),
     Handshake(Reply),
@@ -55,6 +57,7 @@ impl Service {
         let mut receipt = Receipt::default();
         match self.respond(state, code, payload, &mut receipt).await {
             Response::Reply(reply) => Answer::Reply(reply, receipt),
+            Response::Updated => Answer::Reply(Reply::DtUpdate(Box::default()), receipt),
             Response::LastReply(reply) => Answer::LastReply(reply, receipt),
             Response::Stream(replies) => Answer::Stream(replies),
             Response::Handshake(reply) => Answer::Handshake(reply),
@@ -77,6 +80,7 @@ impl Service {
         let raw_request = || RawRequest { caller: state.caller, code, payload: payload.clone() };
         match executed.unwrap_or_else(|panicked| Err(panicked.into())) {
             Ok(Outcome::Reply(reply)) => Response::Reply(reply),
+            Ok(Outcome::Updated) => Response::Updated,
             Ok(Outcome::Stream(stream)) => Response::Stream(stream.begin(raw_request())),
             Ok(Outcome::Handshake(reply)) => Response::Handshake(reply),
             Err(refusal) => refuse(&raw_request(), refusal, receipt),

@@ -23,7 +23,7 @@ pub(super) async fn dispatch(
         StartTls => return Err(Refusal::SecurityOff),
 
         DtFetch(request) => datatype::fetch::fetch(service, request, receipt).await?.into(),
-        DtUpdate(request) => datatype::update::update(service, state, request, receipt).await?.into(),
+        DtUpdate(request) => datatype::update::update(service, state, request, receipt).await?,
         CounterGet(request) => datatype::counter::get(service, request, receipt).await?.into(),
         CounterUpdate(request) => datatype::counter::update(service, request, receipt).await?.into(),
 

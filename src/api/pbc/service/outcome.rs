@@ -7,6 +7,8 @@ use crate::api::pbc::message::Reply;
 pub(super) enum Outcome {
     /// One reply.
     Reply(Reply),
+    /// A `DtUpdateResp` without fields. Most updates get it, so it is not built and encoded each time.
+    Updated,
     /// Many replies.
     Stream(ReplyStream),
     /// One reply. Then the client begins a TLS handshake.

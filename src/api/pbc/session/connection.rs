@@ -11,7 +11,7 @@ use std::sync::LazyLock;
 use std::task::{Poll, ready};
 use std::time::{self, Duration};
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadBuf};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tokio_util::codec::Decoder;
@@ -23,6 +23,7 @@ use super::pipeline::{Pipeline, ReplyFrame};
 use crate::api::pbc::frame::{self, Frame, FrameCodec, FrameError};
 use crate::api::pbc::message::Reply;
 use crate::api::pbc::message::code::{Code, Direction};
+use crate::api::pbc::message::value::EncodedReply;
 use crate::api::pbc::service::{
     ClientState, Replies, Response, Service, frame_over_limit, frame_too_large, request_info, settled, stream_failure,
 };
@@ -279,6 +280,7 @@ impl<S: Stream> Connection<S> {
         };
         let (reply, end) = match response {
             Response::Reply(reply) => (reply, None),
+            Response::Updated => (Reply::Value(EncodedReply::whole(Code::DtUpdateResp, Bytes::new())), None),
             Response::LastReply(reply) => (reply, Some(End::Refused)),
             // Bytes that were sent in plain text must not count as sent over TLS.
             Response::Handshake(_) if self.has_unread().await => return Ok(Some(End::Refused)),

@@ -39,10 +39,13 @@ impl StoredObject {
     /// # Errors
     /// When its header cannot be read.
     pub(crate) fn find(view: &dyn View, name: &ObjectName) -> Result<Box<Self>, StoreError> {
-        let name = row_key::name(name);
-        let row = view.get(&name.row)?;
-        let header = row.as_ref().map(Header::of_row).transpose()?;
-        Ok(Box::new(Self { name, row, header }))
+        // A header is large. Filling in the box avoids moving it several times.
+        let mut object = Box::new(Self { name: row_key::name(name), row: None, header: None });
+        object.row = view.get(&object.name.row)?;
+        if let Some(row) = &object.row {
+            object.header = Some(Header::of_row(row)?);
+        }
+        Ok(object)
     }
 }
 

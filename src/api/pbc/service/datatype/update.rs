@@ -9,6 +9,7 @@ use crate::api::pbc::message::generated::extended::DtUpdateReq;
 use crate::api::pbc::message::value::{EncodedReply, ValueReply};
 use crate::api::pbc::message::{Reply, condition};
 use crate::api::pbc::service::fields::{quorum, timeout};
+use crate::api::pbc::service::outcome::Outcome;
 use crate::api::pbc::service::refusal::{Defect, Refusal};
 use crate::api::pbc::service::{ClientState, Service};
 use crate::api::riak::{ReplyValue, datatype};
@@ -23,7 +24,7 @@ pub(in crate::api::pbc::service) async fn update(
     state: &mut ClientState,
     mut request: Box<DtUpdateReq>,
     receipt: &mut Receipt,
-) -> Result<Reply, Refusal> {
+) -> Result<Outcome, Refusal> {
     let bucket_name = BucketName {
         bucket_type: request.r#type.take().ok_or_else(untyped)?,
         bucket: request.bucket.take().ok_or(Defect::UpdateWithoutBucket)?,
@@ -39,7 +40,7 @@ pub(in crate::api::pbc::service) async fn update(
     }
     if bucket_name.is_default_type() {
         guarantees.conditions = condition::decode(std::mem::take(&mut request.require), DataType::Counter)?;
-        return Box::pin(update_legacy_counter(service, bucket_name, *request, &guarantees, receipt)).await;
+        return Ok(Box::pin(update_legacy_counter(service, bucket_name, *request, &guarantees, receipt)).await?.into());
     }
 
     let (options, return_body) = (write_options(&request), request.return_body());
@@ -60,12 +61,15 @@ pub(in crate::api::pbc::service) async fn update(
         UpdateOutcome::Unmet(unmet) => return Err(unmet.into()),
     };
 
+    if has_key && !return_body && context.is_none() {
+        return Ok(Outcome::Updated);
+    }
     let reply = DtUpdateResp { key: (!has_key).then_some(name.key), context, ..DtUpdateResp::default() };
-    Ok(if return_body {
+    Ok(Outcome::Reply(if return_body {
         Reply::Value(EncodedReply::update(&reply, value.finish()))
     } else {
         Reply::DtUpdate(reply.into())
-    })
+    }))
 }
 
 /// The default bucket type supports only the counters of Riak 1.4 (`riak-behaviour.md#old-counters`).
