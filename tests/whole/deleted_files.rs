@@ -5,7 +5,10 @@ use std::fs;
 use std::path::Path;
 use std::sync::Mutex;
 
-/// The IDs of the index segments whose files the test has deleted.
+/// Tantivy logs this when it cannot create its lock file, because the folder is gone.
+const LOCK_ERROR: &str = "Failed to acquire lock for GC";
+
+/// The texts that identify errors about what the test has deleted: segment IDs, and [`LOCK_ERROR`] for a folder.
 #[derive(Default)]
 pub struct DeletedFiles(Mutex<BTreeSet<String>>);
 
@@ -21,11 +24,13 @@ impl DeletedFiles {
                 self.0.lock().unwrap().extend(segment.map(str::to_owned));
             }
         }
-        drop(fs::remove_dir(folder));
+        if fs::remove_dir(folder).is_ok() {
+            self.0.lock().unwrap().insert(LOCK_ERROR.to_owned());
+        }
     }
 
-    /// Whether a logged error names a deleted segment. A segment that the server itself has lost is still a fault.
+    /// Whether a deletion explains a logged error. A segment that the server itself has lost is still a fault.
     pub fn explain(&self, error: &str) -> bool {
-        self.0.lock().unwrap().iter().any(|segment| error.contains(segment))
+        self.0.lock().unwrap().iter().any(|text| error.contains(text))
     }
 }
