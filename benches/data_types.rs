@@ -170,7 +170,7 @@ const MEMBERS: u64 = 1_000_000;
 fn grow_a_server() {
     let server = Server::start();
     let mib = |bytes: Option<u64>| bytes.map_or("?".into(), |bytes| format!("{:.0} MiB", bytes as f64 / 1_048_576.0));
-    println!("\na server's memory while one set grows (cache 32 MiB, memtable 64 MiB)");
+    println!("\na server's memory while one set grows, with the default store memory");
     println!("  at start: {}", mib(server.memory("VmRSS")));
     let started = Instant::now();
     for tenth in 0..10 {
