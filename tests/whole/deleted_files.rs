@@ -5,10 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::Mutex;
 
-/// Tantivy logs this when it cannot create its lock file, because the folder is gone.
-const LOCK_ERROR: &str = "Failed to acquire lock for GC";
-
-/// The texts that identify errors about what the test has deleted: segment IDs, and [`LOCK_ERROR`] for a folder.
+/// The IDs of the index segments whose files the test has deleted.
 #[derive(Default)]
 pub struct DeletedFiles(Mutex<BTreeSet<String>>);
 
@@ -24,13 +21,11 @@ impl DeletedFiles {
                 self.0.lock().unwrap().extend(segment.map(str::to_owned));
             }
         }
-        if fs::remove_dir(folder).is_ok() {
-            self.0.lock().unwrap().insert(LOCK_ERROR.to_owned());
-        }
+        drop(fs::remove_dir(folder));
     }
 
-    /// Whether a deletion explains a logged error. A segment that the server itself has lost is still a fault.
+    /// Whether a logged error names a deleted segment. A segment that the server itself has lost is still a fault.
     pub fn explain(&self, error: &str) -> bool {
-        self.0.lock().unwrap().iter().any(|text| error.contains(text))
+        self.0.lock().unwrap().iter().any(|segment| error.contains(segment))
     }
 }
