@@ -104,8 +104,13 @@ impl Directory for Folder {
         self.files.sync_directory()
     }
 
+    /// A deleted folder has no files to protect. The next read or write reports the damage, whereas tantivy would log a
+    /// lock error without its cause.
     fn acquire_lock(&self, lock: &Lock) -> Result<DirectoryLock, LockError> {
-        self.files.acquire_lock(lock)
+        match self.files.acquire_lock(lock) {
+            Err(LockError::IoError(error)) if error.kind() == io::ErrorKind::NotFound => Ok(Box::new(()).into()),
+            result => result,
+        }
     }
 
     fn watch(&self, callback: WatchCallback) -> tantivy::Result<WatchHandle> {

@@ -1,7 +1,7 @@
 //! The index across segments, merges, limits and damage.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
@@ -229,4 +229,19 @@ fn damage_is_not_merged() {
         fs::File::options().write(true).open(dir.path().join(merge.segments[0].uuid_string() + ".store")).unwrap();
     std::os::unix::fs::FileExt::write_all_at(&file, b"y", 1000).unwrap();
     assert!(matches!(writer.start_merge(merge), Err(IndexError::Damaged(_))));
+}
+
+#[test]
+fn a_deleted_folder_is_reported_as_damage_and_not_as_a_lock_error() {
+    let (dir, index) = empty();
+    write(&index, [json!({})]);
+    let mut writer = index.writer().unwrap();
+    dir.close().unwrap();
+    // Tantivy does this after each commit and merge, and logs a lock error itself.
+    let collected = index.inner.clone().directory_mut().garbage_collect(HashSet::new);
+    assert!(!matches!(collected, Err(tantivy::TantivyError::LockFailure(..))), "{:?}", collected.err());
+    assert!(matches!(index.refresh(), Err(IndexError::Damaged(_))));
+    assert!(matches!(writer.commit(Batch::default(), "payload"), Err(IndexError::Damaged(_))));
+    drop(writer);
+    assert!(matches!(index.writer(), Err(IndexError::Damaged(_))));
 }
