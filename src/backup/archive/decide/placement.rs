@@ -12,7 +12,7 @@ use crate::support::fault;
 /// A state machine. The caller reads the tree, calls [`Placement::next`], performs the step, and repeats.
 pub(in crate::backup::archive) struct Placement {
     id: u64,
-    source: Source,
+    pub(crate) source: Source,
     origin: String,
     /// The history whose primary was pinged, its marks at that time, and the time.
     pinged: Option<(u64, Marks, Duration)>,

@@ -7,11 +7,10 @@ use crate::backup::archive::chain::{Chain, Clones};
 use crate::backup::archive::decide::placement::{Comparison, Placement, Step};
 use crate::backup::archive::error::ArchiveError;
 use crate::backup::archive::history::{History, RECORD, SUCCESSOR};
-use crate::backup::archive::lineage::Lineage;
 use crate::backup::archive::marks::Mark;
 use crate::backup::archive::names::Point;
 use crate::backup::archive::record::{Branch, Record, Source};
-use crate::backup::archive::tree::{Node, Tree, TreeReader};
+use crate::backup::archive::tree::{Tree, TreeReader};
 use crate::backup::archive::write_count::WriteCounter;
 
 /// Places a history in the tree. It can be repeated after a failure or a crash.
@@ -22,21 +21,27 @@ pub(super) async fn register(
     mut tree: Tree,
     mut source: Source,
 ) -> Result<Record, ArchiveError> {
-    let (storage, mut own_until) = (history.storage(), source.parent.map(|parent| parent.point.position));
-    if let Some((parent, lineage)) = source.continues.and_then(|id| tree.node(id)).zip(server.local.lineage()) {
-        own_until = Some(find_branch(&server.local, &history.sibling(parent.id), parent, &lineage, &mut source).await?);
-    }
+    let storage = history.storage();
+    let mut own_until = find_branch(&server.local, history, &tree, &mut source).await?;
     let mut placement = Placement::new(history.id, source, &server.options.origin);
     let (began, mut counter) = (Instant::now(), WriteCounter::default());
     let mut read_at = began.elapsed();
     loop {
         let (incumbent, mut comparison) = (placement.incumbent(&tree), Comparison::default());
         if let Some(incumbent) = incumbent {
-            let own_until = own_until.filter(|_| source.parent.is_some_and(|it| it.history == incumbent.id));
+            let parent = placement.source.parent.filter(|it| it.history == incumbent.id);
+            let own_until = own_until.filter(|_| parent.is_some());
             let written = counter.after(storage, incumbent, own_until.unwrap_or(incumbent.known_end())).await?;
-            let is_complete = own_until.is_some() && source.parent.is_some_and(|parent| parent.is_complete);
+            let is_complete = own_until.is_some() && parent.is_some_and(|parent| parent.is_complete);
             let has_all_writes = is_complete && written.count == 0;
             comparison = Comparison { has_all_writes, inherited_until: own_until, log_end: written.end };
+        }
+        // A segment can arrive after its server has exited, so the store may have writes that were counted as missing.
+        if !comparison.has_all_writes {
+            let found = find_branch(&server.local, history, &tree, &mut placement.source).await?;
+            if std::mem::replace(&mut own_until, found) != found {
+                continue;
+            }
         }
         match placement.next(read_at, &tree, comparison) {
             Step::Ping { history: other, number } => {
@@ -58,14 +63,16 @@ pub(super) async fn register(
 async fn find_branch(
     local: &impl Local,
     history: &History,
-    parent: &Node,
-    lineage: &Lineage,
+    tree: &Tree,
     source: &mut Source,
-) -> Result<u64, ArchiveError> {
+) -> Result<Option<u64>, ArchiveError> {
+    let Some((parent, lineage)) = source.continues.and_then(|id| tree.node(id)).zip(local.lineage()) else {
+        return Ok(source.parent.map(|parent| parent.point.position));
+    };
     let (shipped, position) = local.backlog();
     let is_own = |point: &Point| lineage.owns(*point, position);
     let from = parent.folder.bases.iter().copied().rfind(is_own).or(parent.record.start.filter(is_own));
-    let listed = history.segments(from.map_or(0, |from| from.position)).await?;
+    let listed = history.sibling(parent.id).segments(from.map_or(0, |from| from.position)).await?;
     let own_until = listed.iter().map(|segment| segment.end).filter(is_own).chain(from).map(|it| it.position).max();
     let point = from.map(|from| {
         let segments = Chain::follow(from, listed, &mut Clones::default()).segments;
@@ -81,5 +88,5 @@ async fn find_branch(
         source.start = Some(Point { position, ..point });
     }
     source.parent = Some(Branch { history: parent.id, point: point.unwrap_or_default(), is_complete });
-    Ok(own_until.unwrap_or(0))
+    Ok(Some(own_until.unwrap_or(0)))
 }

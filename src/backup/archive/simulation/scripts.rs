@@ -305,6 +305,27 @@ fn a_standby_that_is_ahead_does_not_resynchronize() {
 }
 
 #[test]
+fn a_moved_primary_takes_over_although_its_last_segment_arrives_late() {
+    check(true, None, async |cluster| {
+        let primary = &cluster.hosts[0];
+        cluster.hosts[1..3].iter().for_each(|standby| standby.kill());
+        let (folder, shipped) = (format!("{:016x}", primary.history()), primary.disk.lock().shipped);
+        let earlier = cluster.world.bucket.lock().folders[&folder].clone();
+        primary.write();
+        settle().await;
+        cluster.move_directory(primary);
+        primary.disk.lock().shipped = shipped;
+        let delayed = cluster.world.bucket.lock().folders.insert(folder.clone(), earlier).unwrap();
+        primary.start();
+        sleep(Duration::from_secs(2)).await;
+        cluster.world.bucket.lock().folder_of(&folder).extend(delayed);
+        settle().await;
+        ensure(primary.passes_writez(), "the moved directory is a side branch")?;
+        wait_for(cluster, NoProblem).await
+    });
+}
+
+#[test]
 fn an_unfinished_promotion_does_not_hide_the_writes_of_a_moved_primary() {
     check(true, None, async |cluster| {
         let [first, second, _, spare] = &cluster.hosts;
