@@ -126,10 +126,11 @@ pub fn write(place: &Place, number: u64) -> Outcome {
 
 /// Returns the numbers of the writes that a server contains, given how many were sent.
 pub fn read_all(place: &Place, sent: u64) -> Outcome<BTreeSet<u64>> {
-    let (mut client, mut numbers) = (Pbc::open(place)?, BTreeSet::new());
+    let mut numbers = BTreeSet::new();
     for (offset, kind) in (0..kind_count()).zip(KINDS) {
         for key in 0..=sent / kind_count() / kind.writes_per_key {
-            let indexes = (kind.read)(&mut client, &key.to_string())?;
+            // A replaced primary closes long-lived connections, so each key has its own.
+            let indexes = (kind.read)(&mut Pbc::open(place)?, &key.to_string())?;
             numbers.extend(indexes.iter().map(|index| (key * kind.writes_per_key + index) * kind_count() + offset));
         }
     }
