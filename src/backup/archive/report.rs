@@ -16,7 +16,7 @@ const NOT_EXCLUSIVE: &str =
     "; the archive does not support create-if-absent, so never run `ombak promote` on two standbys concurrently";
 
 pub(super) fn staleness(server: &Server<Replica>) -> Option<String> {
-    let status = server.status.borrow();
+    let status = server.status();
     match server.local.fence().cause()? {
         Cause::Standby if status.obstacle.is_some() => status.obstacle.as_ref().map(ToString::to_string),
         Cause::Standby if !status.has_checked => Some("the standby is catching up with the archive".to_owned()),
@@ -31,7 +31,7 @@ pub(super) fn measures(server: &Server<Replica>) -> Vec<Measure> {
     if server.written.is_none() && server.followed.is_none() {
         return Vec::from_iter(has_left.then(|| Measure::new(&metrics::ARCHIVE_CONFLICT, true)));
     }
-    let status = server.status.borrow().clone();
+    let status = server.status();
     let mut measures = vec![Measure::new(&metrics::ARCHIVE_STALE, staleness(server).is_some())];
     if status.followed.is_some() {
         let silence = status.sign_of_life.map(|sign| sign.time.age().as_secs_f64());
@@ -52,7 +52,8 @@ pub(super) fn measures(server: &Server<Replica>) -> Vec<Measure> {
 }
 
 pub(super) fn notices(server: &Server<Replica>) -> Vec<Notice> {
-    let (status, mut notices) = (server.status.borrow().clone(), role_notices(server));
+    let status = server.status();
+    let mut notices = role_notices(server, &status);
     if let Some(sign) = status.sign_of_life {
         let advice = "it has stopped or cannot reach the archive. Start it, or promote a standby if it is lost";
         let problem = (Moment::now() > sign.deadline).then(|| advice.to_owned());
@@ -77,9 +78,8 @@ pub(super) fn notices(server: &Server<Replica>) -> Vec<Notice> {
     notices
 }
 
-fn role_notices(server: &Server<Replica>) -> Vec<Notice> {
+fn role_notices(server: &Server<Replica>, status: &Status) -> Vec<Notice> {
     let Some(url) = server.followed.as_ref().or(server.written.as_ref()).map(Storage::url) else { return Vec::new() };
-    let status = server.status.borrow().clone();
     let archive = server.local.shipper.iter().map(|shipper| shipper.notice());
     let caveat = if status.lacks_exclusive_create { NOT_EXCLUSIVE } else { "" };
     let Some(history) = status.followed else {
@@ -87,11 +87,11 @@ fn role_notices(server: &Server<Replica>) -> Vec<Notice> {
             Some(_) if server.followed.is_none() => {
                 ("is a former primary; restart it with standby_of_archive to make it a standby", None)
             }
-            Some(_) => ("is a former primary", status.obstacle.map(|obstacle| obstacle.to_string())),
+            Some(_) => ("is a former primary", status.obstacle.as_ref().map(ToString::to_string)),
             None => {
                 let role =
                     if server.is_current_primary() { "is the primary" } else { "accepts writes, but fails /writez" };
-                (role, primary_problem(&status, server.written.is_some()))
+                (role, primary_problem(status, server.written.is_some()))
             }
         };
         let text = format!("this server {role}{caveat}");

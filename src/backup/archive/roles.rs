@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::{SetOnce, mpsc, oneshot, watch};
+use tokio::sync::{SetOnce, mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::decide::promotion::PromotionMode;
@@ -51,7 +51,7 @@ impl Roles {
         options: Options,
         following: Option<Following>,
     ) -> (Self, impl Future<Output = ()> + Send + 'static) {
-        let server = Arc::new(Server { local, written, followed, options, status: watch::Sender::default() });
+        let server = Arc::new(Server::new(local, written, followed, options));
         server.begin_role(following.as_ref().filter(|following| !following.is_promoted));
         let (orders, received) = mpsc::channel(1);
         let roles = Self { running: Some((server.clone(), orders)), ..Self::default() };
@@ -173,7 +173,7 @@ impl Roles {
     /// Makes the server accept writes.
     pub(crate) async fn promote(&self, mode: PromotionMode) -> Result<Promoted, ArchiveError> {
         let Some((server, orders)) = &self.running else { return Promoted::needless(false) };
-        let followed = server.status.borrow().followed;
+        let followed = server.status().followed;
         let (reply, replied) = oneshot::channel();
         drop(orders.send(Order::Promote { mode, followed, reply }).await);
         let interrupted = |_| ArchiveError::Refused("the promotion was interrupted: run `ombak promote` again".into());
@@ -186,5 +186,43 @@ impl Roles {
             handover,
             warning: warning.into_iter().chain(types).reduce(|all, next| format!("{all}; {next}")),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use super::*;
+    use crate::backup::archive::lineage_file::LineageFile;
+    use crate::domain::dot::ActorId;
+    use crate::store::memory::MemoryStore;
+
+    #[test]
+    fn reports_do_not_deadlock_with_status_changes() {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, lineage) = (Arc::new(MemoryStore::new(ActorId(1))), Arc::new(LineageFile::absent(dir.path())));
+        let archive = Storage::directory("file://archive", dir.path().to_owned());
+        let options = Options {
+            interval: Duration::from_secs(1),
+            origin: String::new(),
+            preferred_history: None,
+            allows_empty_start: false,
+            is_partial_standby: false,
+            left_archives: [].into(),
+        };
+        let replica = Replica::new(store, Arc::default(), lineage, None);
+        let (roles, _role) = Roles::new(replica, (Some(archive), None), options, None);
+        let (reader, (done, finished)) = (roles.clone(), std::sync::mpsc::channel());
+        let reading = thread::spawn(move || {
+            let is_complete = |_| !reader.notices().is_empty() && !reader.measures().is_empty();
+            done.send((0..20_000).all(is_complete))
+        });
+        thread::spawn(move || {
+            while !reading.is_finished() {
+                roles.server().unwrap().request_survey();
+            }
+        });
+        assert_eq!(finished.recv_timeout(Duration::from_secs(60)), Ok(true));
     }
 }

@@ -52,7 +52,7 @@ async fn check(server: &Server<impl Local>, departure: &Departure) {
         Err(reason) if !departure.is_notified => LeftArchive::Unreachable(reason),
         _ => LeftArchive::Notified,
     };
-    server.status.send_modify(|status| _ = status.left_archives.insert(name, state));
+    server.update_status(|status| _ = status.left_archives.insert(name, state));
 }
 
 async fn notify(history: &History, origin: &str, is_notified: bool) -> Result<LeftArchive, ArchiveError> {

@@ -60,7 +60,7 @@ async fn probe(server: &Server<impl Local>) -> Infallible {
             sleep(server.survey_interval()).await;
             continue;
         };
-        server.status.send_modify(|status| status.lacks_exclusive_create = !is_supported);
+        server.update_status(|status| status.lacks_exclusive_create = !is_supported);
         if is_supported {
             break;
         }

@@ -217,10 +217,10 @@ impl<L: Local> Primary<'_, L> {
             drop(self.server.change_lineage(|it| it.source.iter_mut().for_each(|source| source.began = began)));
         }
         loop {
-            let requests = self.server.status.borrow().survey_requests;
+            let requests = self.server.status().survey_requests;
             let surveyed = self.survey_once(&mut watch, &mut counter).await;
             self.server.local.note_result(Job::Survey, surveyed.as_ref().err());
-            if surveyed.is_err() && !self.server.status.borrow().has_checked {
+            if surveyed.is_err() && !self.server.status().has_checked {
                 // The server is about to accept writes. These requests may succeed even though another one has failed.
                 drop(self.withdraw_clean_stop().await);
                 self.poll_once().await;
@@ -231,7 +231,7 @@ impl<L: Local> Primary<'_, L> {
                 Ok(None) => watch.interval(),
                 Err(_) => self.server.poll_interval(),
             };
-            self.server.status.send_modify(|status| status.has_checked = true);
+            self.server.update_status(|status| status.has_checked = true);
             self.server.wait_for_survey(pause, requests).await;
         }
     }
@@ -263,7 +263,7 @@ impl<L: Local> Primary<'_, L> {
         if !is_stopping && (start.is_none_or(|start| start > marks.starts) || seems_absent) {
             self.announce(own).await?;
         }
-        self.server.status.send_modify(|status| status.is_verified = true);
+        self.server.update_status(|status| status.is_verified = true);
         watch.review(&tree, own).await.map(|()| None)
     }
 
@@ -346,8 +346,7 @@ impl<L: Local> Primary<'_, L> {
             rejoining_route(self.history.storage(), tree, &mut following, options.preferred_history, counter).await?;
         if route.stages.len() < 2 {
             self.server
-                .status
-                .send_modify(|status| status.obstacle = route.stages.first().map(|_| Obstacle::HasStrandedWrites));
+                .update_status(|status| status.obstacle = route.stages.first().map(|_| Obstacle::HasStrandedWrites));
             return Ok(None);
         }
         self.state.send_modify(|state| state.is_rejoining = true);

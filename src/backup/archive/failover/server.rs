@@ -70,7 +70,8 @@ pub(in crate::backup::archive) struct Server<L> {
     pub(crate) written: Option<Storage>,
     pub(crate) followed: Option<Storage>,
     pub(crate) options: Options,
-    pub(crate) status: watch::Sender<Status>,
+    /// Readers get a copy, because a second borrow deadlocks if a writer is waiting for the first.
+    status: watch::Sender<Status>,
 }
 
 #[derive(Clone)]
@@ -153,6 +154,18 @@ impl Promoted {
 }
 
 impl<L: Local> Server<L> {
+    pub(crate) fn new(local: L, written: Option<Storage>, followed: Option<Storage>, options: Options) -> Self {
+        Self { local, written, followed, options, status: watch::Sender::default() }
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        self.status.borrow().clone()
+    }
+
+    pub(super) fn update_status(&self, change: impl FnOnce(&mut Status)) {
+        self.status.send_modify(change);
+    }
+
     pub(super) fn poll_interval(&self) -> Duration {
         self.options.interval.min(POLL_INTERVAL_MAX)
     }
@@ -170,7 +183,7 @@ impl<L: Local> Server<L> {
     /// Resets the status for a new role. `following` is set for a standby.
     pub(crate) fn begin_role(&self, following: Option<&Following>) {
         let (followed, applied) = (following.map(|it| it.history), following.map(|it| it.at.time).unwrap_or_default());
-        self.status.send_modify(|status| {
+        self.update_status(|status| {
             let Status { lacks_exclusive_create, left_archives, .. } = std::mem::take(status);
             *status = Status {
                 lacks_exclusive_create,
@@ -188,7 +201,7 @@ impl<L: Local> Server<L> {
     }
 
     pub(crate) fn request_survey(&self) {
-        self.status.send_modify(|status| status.survey_requests += 1);
+        self.update_status(|status| status.survey_requests += 1);
     }
 
     /// Waits for the time to pass, or for a request beyond the `handled` ones.
@@ -204,8 +217,7 @@ impl<L: Local> Server<L> {
     /// Whether the server accepts writes, and knows of no other primary that clients should use instead.
     pub(crate) fn is_current_primary(&self) -> bool {
         let (is_outranked, departures) = (self.local.lineage().is_some_and(|it| it.is_outranked), self.departures());
-        let status = self.status.borrow();
-        let is_replaced = matches!(status.conflict, Some(Conflict::LaterPromotion { .. }))
+        let is_replaced = matches!(self.status().conflict, Some(Conflict::LaterPromotion { .. }))
             || departures.iter().any(|it| it.has_new_primary);
         self.local.fence().cause().is_none() && !is_outranked && !is_replaced
     }

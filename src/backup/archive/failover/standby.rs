@@ -133,7 +133,7 @@ impl<'a, L: Local> Standby<'a, L> {
         }
         let (marks, now) = (node.folder.marks, self.server.local.now());
         let Some(heartbeat) = heartbeat else {
-            return self.server.status.send_modify(|status| status.sign_of_life = None);
+            return self.server.update_status(|status| status.sign_of_life = None);
         };
         let allowance = Duration::from_millis(heartbeat.interval_ms.saturating_mul(MISSED_HEARTBEATS_MAX))
             + self.server.survey_interval()
@@ -157,18 +157,18 @@ impl<'a, L: Local> Standby<'a, L> {
                 SignOfLife { time, deadline: if has_asked { answered_by } else { time.plus(allowance) } }
             }
         };
-        self.server.status.send_modify(|status| status.sign_of_life = Some(sign));
+        self.server.update_status(|status| status.sign_of_life = Some(sign));
     }
 
     fn report(&self, obstacle: Option<Obstacle>) {
-        match (&self.server.status.borrow().obstacle, &obstacle) {
+        match (&self.server.status().obstacle, &obstacle) {
             (None, Some(reason)) => {
                 tracing::warn!(target: "ombak::archive::standby", reason = reason.to_string(), "the standby is not up to date");
             }
             (Some(_), None) => tracing::info!(target: "ombak::archive::standby", "the standby is up to date again"),
             _ => {}
         }
-        self.server.status.send_modify(|status| (status.obstacle, status.has_checked) = (obstacle, true));
+        self.server.update_status(|status| (status.obstacle, status.has_checked) = (obstacle, true));
     }
 
     /// Reads the histories that can affect this standby.
@@ -197,7 +197,7 @@ impl<'a, L: Local> Standby<'a, L> {
                 (Ok(Applied::Rerouted), _) => {}
                 (_, Some(obstacle)) => return Err(ArchiveError::Obstacle(obstacle)),
                 (applied, None) => {
-                    return applied.map(|_| self.server.status.send_modify(|status| status.complete_at = listed_at));
+                    return applied.map(|_| self.server.update_status(|status| status.complete_at = listed_at));
                 }
             }
         }
@@ -255,9 +255,10 @@ impl<'a, L: Local> Standby<'a, L> {
         }
         let chain = Chain::follow(at, listed, &mut self.clones);
         let leg = Leg::new(&history, at, &chain, Limit { time: Moment::MAX, position: stage.until });
-        let status = &self.server.status;
-        let applied =
-            |at: Point| status.send_modify(|it| (it.applied, it.complete_at) = (at.time, it.complete_at.max(at.time)));
+        let server = self.server;
+        let applied = |at: Point| {
+            server.update_status(|it| (it.applied, it.complete_at) = (at.time, it.complete_at.max(at.time)))
+        };
         self.server.local.apply(leg, &mut self.following, applied).await?;
         if self.following.at.position >= stage.until {
             return Ok(Applied::All);
@@ -282,7 +283,7 @@ impl<'a, L: Local> Standby<'a, L> {
             tracing::info!(target: "ombak::archive::standby", history, "the standby follows a new history");
         }
         self.save(following).await?;
-        self.server.status.send_modify(|status| {
+        self.server.update_status(|status| {
             status.followed = Some(history);
             status.applied = if is_resyncing { status.applied } else { at.time };
         });

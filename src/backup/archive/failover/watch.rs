@@ -104,7 +104,7 @@ impl<'a, L: Local> Watch<'a, L> {
     pub(super) fn report_conflict(&mut self, conflict: Option<Conflict>) {
         if conflict != self.conflict {
             conflict.iter().for_each(|conflict| tracing::warn!(target: "ombak::archive::failover", "{conflict}"));
-            self.server.status.send_modify(|status| status.conflict.clone_from(&conflict));
+            self.server.update_status(|status| status.conflict.clone_from(&conflict));
             self.conflict = conflict;
         }
     }
@@ -117,7 +117,7 @@ impl<'a, L: Local> Watch<'a, L> {
                 "this server may lack writes that are stranded in an earlier history: see `ombak status`"
             );
         }
-        self.server.status.send_modify(|status| {
+        self.server.update_status(|status| {
             status.stranded.retain(|id, _| !self.stranded.contains_key(id));
             status.stranded.extend(&stranded);
         });
@@ -170,12 +170,12 @@ pub(super) async fn replace_rivals(
 pub(super) async fn former_archive(server: &Server<impl Local>, former: Option<&Following>) -> Infallible {
     let storage = server.followed.clone().filter(|_| !server.has_one_archive());
     let (Some(storage), Some(&Following { standby, source: Some(source), .. })) = (storage, former) else {
-        server.status.send_modify(|status| status.has_checked |= server.written.is_none());
+        server.update_status(|status| status.has_checked |= server.written.is_none());
         return pending().await;
     };
     let (mut watch, mut has_failed) = (Watch::new(server, &History::new(storage, standby)), false);
     loop {
-        let requests = server.status.borrow().survey_requests;
+        let requests = server.status().survey_requests;
         let surveyed = watch.survey_former_archive(source).await;
         if let (Err(error), false) = (&surveyed, has_failed) {
             tracing::warn!(
@@ -185,7 +185,7 @@ pub(super) async fn former_archive(server: &Server<impl Local>, former: Option<&
             );
         }
         has_failed = surveyed.is_err();
-        server.status.send_modify(|status| status.has_checked |= server.written.is_none());
+        server.update_status(|status| status.has_checked |= server.written.is_none());
         server.wait_for_survey(watch.interval(), requests).await;
     }
 }

@@ -6,7 +6,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::connection::Connection;
@@ -82,7 +82,7 @@ impl Host {
         let Some(write) = ledger.next_write() else { return };
         disk.append(write, self.now());
         self.trace(format_args!("write {} at {}", write.trailing_zeros(), disk.position()));
-        ledger.note_write(&self.world, &mut disk, &process.server.status.borrow(), self.had_fault_since(process.began));
+        ledger.note_write(&self.world, &mut disk, &process.server.status(), self.had_fault_since(process.began));
     }
 
     pub(super) fn storage(&self) -> Storage {
@@ -90,7 +90,7 @@ impl Host {
     }
 
     pub(super) fn status(&self) -> Option<Status> {
-        self.process().map(|process| process.server.status.borrow().clone())
+        self.process().map(|process| process.server.status())
     }
 
     /// Whether the server accepts writes and reports no doubt about its role.
@@ -186,9 +186,7 @@ impl Host {
             is_partial_standby: false,
             left_archives,
         };
-        let status = watch::Sender::default();
-        let server = Server { local, written: storage.clone(), followed: storage, options, status };
-        (Arc::new(server), disk.following.clone())
+        (Arc::new(Server::new(local, storage.clone(), storage, options)), disk.following.clone())
     }
 
     async fn restore_if_empty(&self) -> Result<(), ArchiveError> {
@@ -233,7 +231,7 @@ impl Host {
         let (world, Some(Process { server, orders, .. })) = (&self.world, self.process()) else { return false };
         self.trace(format_args!("promote {mode:?}"));
         self.ledger.lock().orders.push(mode);
-        let (followed, (reply, replied)) = (server.status.borrow().followed, oneshot::channel());
+        let (followed, (reply, replied)) = (server.status().followed, oneshot::channel());
         drop(orders.send(Order::Promote { mode, followed, reply }).await);
         let result = replied.await;
         self.trace(format_args!("{result:?}"));
