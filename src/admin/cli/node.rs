@@ -50,7 +50,7 @@ pub struct WaitArgs {
 }
 
 impl TimeoutArgs {
-    async fn bound<T>(&self, work: impl Future<Output = Result<T, CliError>>) -> Result<T, CliError> {
+    pub(super) async fn bound<T>(&self, work: impl Future<Output = Result<T, CliError>>) -> Result<T, CliError> {
         let late = |_| CliError::failed(format!("the server did not respond within {:?}", self.timeout));
         timeout(self.timeout, work).await.map_err(late)?
     }

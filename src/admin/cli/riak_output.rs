@@ -15,7 +15,8 @@ pub(crate) async fn status(args: &StatusArgs, data_dir: &Path) -> Result<Outcome
         return Ok(own);
     }
     // Earlier releases refuse this request.
-    let stats: String = call(data_dir, &Request::RiakStatus).await.unwrap_or_default();
+    let stats = async { Ok(call(data_dir, &Request::RiakStatus).await.unwrap_or_default()) };
+    let stats: String = args.limit.bound(stats).await?;
     Ok(Outcome { text: format!("{stats}\n{}", own.text), ..own })
 }
 

@@ -7,6 +7,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::call::call;
+use super::node::TimeoutArgs;
 use super::outcome::PROBLEM;
 use super::status_summary::summary;
 use super::{CliError, Outcome};
@@ -22,9 +23,15 @@ pub struct StatusArgs {
     /// Print the store's counters instead of a summary. This is the default when the output is not a terminal
     #[arg(long, short)]
     verbose: bool,
+    #[command(flatten)]
+    pub(super) limit: TimeoutArgs,
 }
 
 pub(crate) async fn run(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, CliError> {
+    args.limit.bound(report(args, data_dir)).await
+}
+
+async fn report(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, CliError> {
     let mut reply = control::ask(data_dir, &Request::Status).await?;
     if let ControlReply::Failed { .. } = reply
         && let Ok(status @ ControlReply::Status { .. }) = control::ask(data_dir, &Request::StartupStatus).await

@@ -62,6 +62,7 @@ fn probes_fail_when_the_server_does() {
 
     server.signal("STOP");
     fails(&server, "ping --timeout 100ms", "did not respond");
+    fails(&server, "status --timeout 100ms", "did not respond");
     server.signal("CONT");
     server.signal("TERM");
     wait_until("the server is no longer ready", || !run(&server, "ringready", b"").status.success());
