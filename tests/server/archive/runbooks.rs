@@ -175,7 +175,12 @@ fn the_failover_runbook_keeps_every_write() {
     make(&second, 20..30);
     stop(first);
     let link = book.site.s3.another_endpoint();
-    let env = [("OMBAK_ARCHIVE_URL", &book.site.url[..]), ("OMBAK_ARCHIVE_S3_ENDPOINT", &link.endpoint)];
+    let env = [
+        ("OMBAK_ARCHIVE_URL", &book.site.url[..]),
+        ("OMBAK_ARCHIVE_S3_ENDPOINT", &link.endpoint),
+        // A tombstone that is purged after the link fails would be another stranded write.
+        ("OMBAK_DELETE_MODE", "keep"),
+    ];
     let mut first = book.site.standby("first", &env);
     wait_until_healthy(&[&first], 30);
     book.run("first", "promote --lossless");
