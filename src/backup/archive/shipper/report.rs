@@ -20,7 +20,8 @@ impl Shipper {
     fn behind_since(&self) -> Option<Moment> {
         let has_had_base = self.last_base_time().is_some();
         let (backlog, mut progress) = (self.backlog.state(), self.progress());
-        if backlog.shipped.is_none() && has_had_base {
+        // A new standby drops its backlog on purpose, after it has closed the fence.
+        if backlog.shipped.is_none() && has_had_base && self.fence.cause() != Some(Cause::Standby) {
             progress.note_gap(&backlog.loss.map_or(Gap::Pieces, Gap::Backlog));
         }
         if progress.whole(backlog.losses).is_none() {
@@ -91,5 +92,40 @@ impl Shipper {
         let problems = replaced.or(gap).or(lag).or(clock).into_iter().chain(progress.failures.values().next().cloned());
         let problem = problems.reduce(|first, second| format!("{first}: {second}"));
         Notice { name, text: format!("{url}{} {state}", history.unwrap_or_default()), problem }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::backup::archive::lineage::Lineage;
+    use crate::backup::archive::lineage_file::LineageFile;
+    use crate::backup::archive::record::{Reason, Source};
+    use crate::backup::archive::shipper::ShipperOptions;
+    use crate::domain::dot::ActorId;
+    use crate::store::embedded::{Backlog, EmbeddedOptions, EmbeddedStore};
+
+    #[test]
+    fn a_dropped_backlog_is_a_gap_unless_the_server_has_become_a_standby() {
+        for (cause, gaps) in [(Cause::Replaced, 1), (Cause::Standby, 0)] {
+            let (dir, url, time) = (tempfile::tempdir().unwrap(), "file://archive".to_owned(), Duration::from_secs(1));
+            let store = EmbeddedStore::open(EmbeddedOptions::new(dir.path().join("data"), ActorId(1))).unwrap();
+            let (backlog, file) = (Backlog::new(dir.path(), u64::MAX), LineageFile::absent(dir.path()));
+            backlog.begin().unwrap();
+            let mut lineage = Lineage::new(1, 1, Moment::now(), Source::new(Reason::Empty));
+            lineage.last_base = Some((url.clone(), Moment::now()));
+            file.update(|saved| *saved = Some(lineage)).unwrap();
+            let (data_dir, origin) = Default::default();
+            let options =
+                ShipperOptions { interval: time, retention: time, base_interval: time, data_dir, origin, url };
+            let shipper = Shipper::new(Arc::new(store), Arc::new(backlog), Arc::default(), Arc::new(file), options);
+
+            shipper.fence.close(cause);
+            shipper.suspend();
+            shipper.measures();
+            assert_eq!(shipper.progress().gaps, gaps, "{cause:?}");
+        }
     }
 }
