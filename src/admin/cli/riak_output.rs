@@ -10,13 +10,16 @@ use super::{CliError, Outcome};
 use crate::admin::control::{NodeState, Request};
 
 pub(crate) async fn status(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, CliError> {
-    let own = status::run(args, data_dir).await?;
+    args.limit.bound(status_report(args, data_dir)).await
+}
+
+async fn status_report(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, CliError> {
+    let own = status::report(args, data_dir).await?;
     if args.json {
         return Ok(own);
     }
     // Earlier releases refuse this request.
-    let stats = async { Ok(call(data_dir, &Request::RiakStatus).await.unwrap_or_default()) };
-    let stats: String = args.limit.bound(stats).await?;
+    let stats: String = call(data_dir, &Request::RiakStatus).await.unwrap_or_default();
     Ok(Outcome { text: format!("{stats}\n{}", own.text), ..own })
 }
 

@@ -31,7 +31,7 @@ pub(crate) async fn run(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, C
     args.limit.bound(report(args, data_dir)).await
 }
 
-async fn report(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, CliError> {
+pub(super) async fn report(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, CliError> {
     let mut reply = control::ask(data_dir, &Request::Status).await?;
     if let ControlReply::Failed { .. } = reply
         && let Ok(status @ ControlReply::Status { .. }) = control::ask(data_dir, &Request::StartupStatus).await

@@ -40,8 +40,8 @@ enum Command {
     Stop,
     /// Show the status of the server
     ///
-    /// The exit code is 0 if a server is running on the data directory, 1 if none is running or it does not respond,
-    /// and 3 if the server reports any problem.
+    /// The exit code is 0 if the server on the data directory is healthy, 1 if it is not running or does not respond,
+    /// and 3 if it reports a problem.
     Status(status::StatusArgs),
     /// Print `pong` if the server responds
     Ping(node::PingArgs),
