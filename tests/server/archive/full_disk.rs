@@ -196,30 +196,24 @@ fn privileged_the_memory_limit_refuses_writes_instead_of_leaving_a_gap() {
     let Some(disk) = Disk::mount(&site) else { return };
     let primary = disk.primary(&[("OMBAK_ARCHIVE_INTERVAL_MS", "1h")]);
     wait_until_shipped(&primary);
-    // After the flush, the write-ahead log has reusable files for more than the limit.
-    assert!((0..28).all(|key| put_large(&primary, key, MIB)));
+    // After the flush, the write-ahead log has reusable files for more than the limit. The largest value fills the last
+    // backlog file, and the smallest keeps the tables small.
+    assert!([MIB; 24].into_iter().chain([8 * MIB, 1]).all(|size_bytes| put_large(&primary, 0, size_bytes)));
     primary.printed(&["compact"]);
-    wait_until("full files are uploaded early", || metric(&primary, "backlog_bytes") < Some(8.0 * MIB as f64));
+    // If the server deleted a large file later, the backlog could use that space.
+    wait_until("full backlog files are uploaded early, and no large file is left", || {
+        let mut paths = ["data/backlog", "data/rows"].into_iter().flat_map(|dir| files(&disk.path(dir)));
+        paths.all(|path| path.metadata().is_ok_and(|file| file.len() < 64 * 1024))
+    });
     site.s3.set(Fault::Refuses);
-    // The server may delete an obsolete file at any time, and then move part of the backlog into the freed space. The
-    // memory is therefore measured before each write, and not after the refusal.
-    let (mut acknowledged, mut in_memory) = (0, 0.0);
-    loop {
-        disk.fill();
-        let paths = files(&disk.path("data/backlog"));
-        let on_disk: u64 = paths.iter().filter_map(|path| path.metadata().ok()).map(|file| file.len()).sum();
-        let before = metric(&primary, "backlog_bytes").unwrap() - on_disk as f64;
-        if !put_large(&primary, 28 + acknowledged, MIB) {
-            break;
-        }
-        (acknowledged, in_memory) = (acknowledged + 1, before + MIB as f64);
-    }
-    // The last write has crossed the limit. The margin covers its metadata and the directory's other files.
-    assert!((15.99..17.01).contains(&(in_memory / MIB as f64)), "{in_memory} bytes after {acknowledged} writes");
+    disk.fill();
+    // The last acknowledged write crosses the limit of 16 MiB.
+    let acknowledged = (1..).take_while(|&key| put_large(&primary, key, MIB)).count();
+    assert_eq!(acknowledged, 16);
     assert_eq!(metric(&primary, "gaps_total"), Some(0.0));
     drop(primary);
     site.s3.set(Fault::None);
-    assert_eq!(large_keys(&expect_complete_log(&site, &disk.primary(&[]), 0)), 28 + acknowledged);
+    assert_eq!(large_keys(&expect_complete_log(&site, &disk.primary(&[]), 0)), 1 + acknowledged);
 }
 
 #[test]
