@@ -19,7 +19,7 @@
 #   histories  20,000 histories of servers over the simulated Cassandra, and 10,000 with two datacenters (OMBAK_SEEDS)
 #   limits     the limits of docs/reference/limits.md at their full size, and the sweep after a crash, on one node, with times
 #   nodes      starts and requests over three Cassandra nodes, of which some are killed or stopped
-#   faults     each fault of three nodes of Cassandra and three servers, 5 rounds (OMBAK_FAULT_ROUNDS). It builds 0.2.0 to 0.4.0
+#   faults     each fault of three nodes of Cassandra and three servers, 5 rounds (OMBAK_FAULT_ROUNDS). It builds 0.2.0 to 0.5.0
 #              (OMBAK_EARLIER_RELEASES) and runs a rolling upgrade from each, unless OMBAK_EARLIER_PROGRAM names a program.
 #              tests/cassandra/faults.sh says what it needs
 #   datacenters  users and grants over two datacenters of Cassandra
@@ -46,7 +46,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 parts=(readme power mixed starts set grpc group etcd whole failovers shared hopping consistent retries cassandra histories limits nodes faults datacenters
     datacenters_upgrade dump s3 import fuzz openapi releases install release package image static)
-declare -A release_commits=([0.2.0]=2921598 [0.3.0]=d6016788 [0.4.0]=667f1b13)
+declare -A release_commits=([0.2.0]=2921598 [0.3.0]=d6016788 [0.4.0]=667f1b13 [0.5.0]=6ed3a9f8)
 
 export OMBAK_POWER_POINTS=${OMBAK_POWER_POINTS:-2000}
 export OMBAK_CRASH_MIXED_ROUNDS=${OMBAK_CRASH_MIXED_ROUNDS:-200}

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # programs.sh [COMMIT...] : checks that the main.rs, tests and benches of releases compile against this library.
-# The default is 0.1.1, 0.2.0, 0.3.0 and 0.4.0.
+# The default is 0.1.1, 0.2.0, 0.3.0, 0.4.0 and 0.5.0.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 root=$PWD
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$root/target}
-[ $# -gt 0 ] || set -- 1b90bd7 2921598 d6016788 667f1b13
+[ $# -gt 0 ] || set -- 1b90bd7 2921598 d6016788 667f1b13 6ed3a9f8
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
