@@ -13,7 +13,9 @@ use tempfile::TempDir;
 use self::deployment::{Deployment, ShiftedClock};
 use crate::cluster::cluster_options;
 use crate::dumps::succeeded;
-use crate::released::{self, RELEASES, RELEASES_SINCE_0_3_0, RELEASES_SINCE_0_4_0, Target, start, unzipped};
+use crate::released::{
+    self, RELEASES, RELEASES_SINCE_0_3_0, RELEASES_SINCE_0_4_0, RELEASES_SINCE_0_5_0, Target, start, unzipped,
+};
 use crate::support::{Env, cluster_env, text};
 
 /// Creates the tables of a release, and writes its rows and tombstones with their timestamps. If the keyspace
@@ -131,6 +133,17 @@ fn a_released_standby_keeps_tokens_indexes_and_idempotency_keys_before_and_after
             scope.spawn(|| check("following", |deployment, env| drop(deployment.fail_over(env))));
             check("promoted", |deployment, env| deployment.play(&mut deployment.start_standby(env), "promoted"));
         });
+    }
+}
+
+#[test]
+fn a_merge_by_a_release_is_continued_and_applies_each_write_once() {
+    let Some(clock) = ShiftedClock::new() else { return };
+    let node = ShiftedCluster::start(&clock, &["datacenter1"]);
+    for release in RELEASES_SINCE_0_5_0 {
+        let deployment = Deployment::unpack(format!("{release}/cassandra_merged"), "merged", Some(&clock));
+        let keyspace = format!("merged_{}", release.replace('.', "_"));
+        deployment.continue_merge(&node.load(&deployment.fixtures, "merged", &keyspace));
     }
 }
 

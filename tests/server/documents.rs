@@ -8,13 +8,23 @@
 //! - `toml`: a configuration file.
 //! - `haproxy`: a configuration that `tests/suites/security/haproxy.sh` runs.
 //! - `text`: what the block before it prints.
+//!
+//! The manuals of releases since 0.4.0 run in the same way, except for examples that a later manual repeats.
+//! `tests/fixtures/record/manual.py` records them.
 
-use std::collections::HashMap;
+use std::collections::HashSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Output;
+use std::sync::LazyLock;
 
 use crate::examples::{Block, blocks, expect_output};
+use crate::releases::released::{RELEASES_SINCE_0_4_0, unpack};
 use crate::support::{Server, ombak, text, unconfigured};
+
+/// Released examples that deliberately no longer work as shown. Each entry has a part of the example, and the sentence
+/// in `docs/operating/upgrading.md` that describes the difference.
+const DELIBERATE_DIFFERENCES: &[(&str, &str)] = &[];
 
 /// Begins commands that are not run here. `tests/suites/grpc/run.sh` runs those of `grpcurl`.
 /// `.ci/run` builds, and runs the scripts, with arguments of its own. `tests/long.sh` builds a release with PGO.
@@ -41,23 +51,81 @@ const OF_CLUSTERS: &str = "docs/operating/cassandra.md";
 pub const BACKUP_RUNBOOK: &str = "docs/operating/backup.md";
 pub const FAILOVER_RUNBOOK: &str = "docs/operating/failover.md";
 
-/// All documents at the top and in `docs`.
-fn documents() -> Vec<PathBuf> {
-    let dirs = [".", "docs", "docs/start", "docs/coding", "docs/operating", "docs/reference", "docs/internals"];
-    let files = dirs.into_iter().flat_map(|dir| fs::read_dir(dir).unwrap());
-    let mut documents: Vec<_> = files.map(|file| file.unwrap().path()).collect();
-    documents.retain(|path| path.extension().is_some_and(|extension| extension == "md"));
-    documents.sort();
-    assert!(documents.len() > 8, "{documents:?}");
-    documents
+/// The examples of a document.
+struct Page {
+    /// `None` for the current manual.
+    release: Option<&'static str>,
+    path: PathBuf,
+    blocks: Vec<Block>,
 }
 
-/// The blocks of a language in all documents, with the document of each.
-fn blocks_of(language: &str) -> Vec<(PathBuf, Block)> {
-    let in_document = |path: PathBuf| blocks(&path).into_iter().map(move |block| (path.clone(), block));
-    let found: Vec<_> = documents().into_iter().flat_map(in_document).filter(|(_, b)| b.language == language).collect();
-    assert!(!found.is_empty(), "no example in {language}");
-    found
+/// The pages of all manuals, from the current manual to the oldest.
+static PAGES: LazyLock<Vec<Page>> = LazyLock::new(|| {
+    let mut pages = read_manual(Path::new("."), None);
+    for release in RELEASES_SINCE_0_4_0.iter().rev() {
+        let dir = tempfile::tempdir().unwrap();
+        unpack(release, "manual.tar.gz", dir.path());
+        pages.extend(read_manual(dir.path(), Some(release)));
+    }
+    pages
+});
+
+/// Reads all documents in `root`, in `docs` and in its folders.
+fn read_manual(root: &Path, release: Option<&'static str>) -> Vec<Page> {
+    let entries = |dir: PathBuf| fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    let dirs = entries(root.join("docs")).filter(|path| path.is_dir()).chain([root.to_owned(), root.join("docs")]);
+    let mut files: Vec<_> = dirs.flat_map(entries).collect();
+    files.retain(|path| path.extension().is_some_and(|extension| extension == "md"));
+    files.sort();
+    assert!(files.len() > 8, "{files:?}");
+    let read = |file: &PathBuf| Page { release, path: file.strip_prefix(root).unwrap().into(), blocks: blocks(file) };
+    files.iter().map(read).collect()
+}
+
+impl Page {
+    fn name(&self) -> PathBuf {
+        Path::new(self.release.unwrap_or_default()).join(&self.path)
+    }
+
+    fn blocks_in(&self, language: &str) -> impl Iterator<Item = &Block> {
+        self.blocks.iter().filter(move |block| block.language == language)
+    }
+
+    /// Whether an example uses the server, but needs more than the tests in this file provide. `tests/suites` runs the
+    /// examples that need Riak's client, `nc` or `grpcurl`.
+    fn needs_another_test(&self, block: &Block) -> bool {
+        let has_own_test =
+            [SET_UP, OF_CLUSTERS, BACKUP_RUNBOOK, FAILOVER_RUNBOOK].map(Path::new).contains(&&*self.path);
+        match block.language.as_str() {
+            "sh" if block.text.starts_with("ombak ") => has_own_test,
+            "sh" => block.text.starts_with("grpcurl ") || block.text.starts_with("python3 "),
+            "bash" | "python" => {
+                self.path == Path::new(SET_UP) || block.text.contains("from riak") || block.text.contains("nc -N")
+            }
+            _ => false,
+        }
+    }
+
+    fn differs_deliberately(&self, block: &Block) -> bool {
+        self.release.is_some() && DELIBERATE_DIFFERENCES.iter().any(|(part, _)| block.text.contains(part))
+    }
+
+    #[track_caller]
+    fn check(&self, block: &Block, output: &Output) {
+        if !self.differs_deliberately(block) {
+            return expect_output(&self.name(), block, output);
+        }
+        let works = output.status.success() && block.output.as_ref().is_none_or(|it| *it == text(&output.stdout));
+        assert!(!works, "{}: this example is listed as different, but works:\n{}", self.name().display(), block.text);
+    }
+}
+
+/// The released examples that the current manual lacks.
+fn retired_examples() -> impl Iterator<Item = (&'static Page, &'static Block)> {
+    let all = || PAGES.iter().flat_map(|page| page.blocks.iter().map(move |block| (page, block)));
+    all().filter(move |(_, old)| {
+        !all().any(|(page, block)| page.release.is_none() && block.text == old.text && block.output == old.output)
+    })
 }
 
 /// The search path with the program in it.
@@ -66,29 +134,35 @@ pub fn path() -> String {
     format!("{}:{}", program.parent().unwrap().display(), std::env::var("PATH").unwrap())
 }
 
-/// Runs all scripts of a language. `tests/suites` has those that need Riak's client or `nc`.
+/// Runs all scripts of a language.
 fn run_scripts(language: &str, interpreter: &str) {
-    let all = blocks_of(language).into_iter().filter(|(document, _)| document != Path::new(SET_UP));
-    let is_elsewhere = |script: &str| script.contains("from riak") || script.contains("nc -N");
-    let mut functions: HashMap<PathBuf, String> = HashMap::new();
-    for (document, block) in all.filter(|(_, block)| !is_elsewhere(&block.text)) {
-        let functions = functions.entry(document.clone()).or_default();
-        if block.text.lines().all(|line| line.contains("() { ")) {
-            functions.push_str(&block.text);
-            continue;
+    let mut seen = HashSet::new();
+    for page in PAGES.iter() {
+        let mut functions = String::new();
+        for block in page.blocks_in(language).filter(|block| !page.needs_another_test(block)) {
+            let script = format!("{functions}\n{}", block.text);
+            if block.text.lines().all(|line| line.contains("() { ")) {
+                functions.push_str(&block.text);
+            } else if seen.insert((script.clone(), &block.output)) {
+                page.check(block, &run_script(interpreter, &script));
+            }
         }
-        let server = Server::start();
-        let script = format!("{functions}\n{}", block.text).replace("8087", &server.address.port().to_string());
-        let script = script.replace("8098", &server.http.unwrap().port().to_string());
-        let mut command = unconfigured(interpreter);
-        command.env("OMBAK_DATA_DIR", &server.data_dir).env("OMBAK_PBC_LISTEN", server.address.to_string());
-        command.env("OMBAK_HTTP_LISTEN", server.http.unwrap().to_string());
-        // Some examples create files.
-        command.current_dir(server.data_dir.parent().unwrap());
-        let output = command.env("PATH", path()).args(["-c", &script]).output();
-        let output = output.unwrap_or_else(|error| panic!("this test needs {interpreter}: {error}"));
-        expect_output(&document, &block, &output);
     }
+    assert!(!seen.is_empty(), "no example in {language}");
+}
+
+fn run_script(interpreter: &str, script: &str) -> Output {
+    let server = Server::start();
+    // The server's ports may contain the default ports, as 38098 does.
+    let parts = script.split("8087").map(|part| part.replace("8098", &server.http.unwrap().port().to_string()));
+    let script = parts.collect::<Vec<_>>().join(&server.address.port().to_string());
+    let mut command = unconfigured(interpreter);
+    command.env("OMBAK_DATA_DIR", &server.data_dir).env("OMBAK_PBC_LISTEN", server.address.to_string());
+    command.env("OMBAK_HTTP_LISTEN", server.http.unwrap().to_string());
+    // Some examples create files.
+    command.current_dir(server.data_dir.parent().unwrap());
+    let output = command.env("PATH", path()).args(["-c", &script]).output();
+    output.unwrap_or_else(|error| panic!("this test needs {interpreter}: {error}"))
 }
 
 #[test]
@@ -121,11 +195,13 @@ fn shortened(line: &str) -> String {
 fn commands_of_ombak_work() {
     let standby = Server::start();
     let mut count = 0;
-    let elsewhere = [SET_UP, OF_CLUSTERS, BACKUP_RUNBOOK, FAILOVER_RUNBOOK].map(Path::new);
-    for document in documents().into_iter().filter(|document| !elsewhere.contains(&&**document)) {
-        let mut blocks = blocks(&document);
-        blocks.retain(|block| block.language == "sh" && block.text.starts_with("ombak "));
-        if blocks.is_empty() {
+    let mut seen = HashSet::new();
+    for page in PAGES.iter() {
+        let mut blocks: Vec<_> = page.blocks_in("sh").collect();
+        blocks.retain(|block| block.text.starts_with("ombak ") && !page.needs_another_test(block));
+        // Commands depend on those before them, so only a whole page can be skipped.
+        let content: Vec<_> = blocks.iter().map(|block| (&block.text, &block.output)).collect();
+        if blocks.is_empty() || !seen.insert(content) {
             continue;
         }
         let server = Server::start();
@@ -144,8 +220,8 @@ fn commands_of_ombak_work() {
                 .current_dir(server.data_dir.parent().unwrap())
                 .output()
                 .unwrap();
-            expect_output(&document, &block, &output);
-            count += 1;
+            page.check(block, &output);
+            count += usize::from(page.release.is_none());
         }
     }
     assert!(count > 5, "{count}");
@@ -155,18 +231,47 @@ fn commands_of_ombak_work() {
 fn configuration_files_are_accepted() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("ombak.toml");
-    for (document, block) in blocks_of("toml") {
-        fs::write(&file, &block.text).unwrap();
-        let output = ombak().arg("--config").arg(&file).args(["config", "show"]).output().unwrap();
-        expect_output(&document, &block, &output);
-        assert!(text(&output.stdout).contains("# Set by: file "), "{output:?}");
+    let mut seen = HashSet::new();
+    for page in PAGES.iter() {
+        for block in page.blocks_in("toml").filter(|block| seen.insert(&block.text)) {
+            fs::write(&file, &block.text).unwrap();
+            let output = ombak().arg("--config").arg(&file).args(["config", "show"]).output().unwrap();
+            page.check(block, &output);
+            assert!(page.differs_deliberately(block) || text(&output.stdout).contains("# Set by: file "), "{output:?}");
+        }
+    }
+    assert!(!seen.is_empty());
+}
+
+#[test]
+fn the_upgrade_guide_describes_every_deliberate_difference() {
+    let guide = fs::read_to_string("docs/operating/upgrading.md").unwrap();
+    let guide = guide.split_whitespace().collect::<Vec<_>>().join(" ");
+    for (part, sentence) in DELIBERATE_DIFFERENCES {
+        assert!(!sentence.is_empty() && guide.contains(sentence), "the upgrade guide lacks `{sentence}`");
+        assert!(retired_examples().any(|(_, block)| block.text.contains(part)), "no retired example has `{part}`");
+    }
+}
+
+/// The commands with which the failover runbook of 0.4.0 recovers stranded writes. `releases/failover.rs` runs them.
+pub fn recovery_of_0_4_0() -> impl Iterator<Item = &'static Block> {
+    let page = PAGES.iter().find(|page| page.release == Some("0.4.0") && page.path == Path::new(FAILOVER_RUNBOOK));
+    page.unwrap().blocks.iter().filter(|block| block.text.contains("stranded.jsonl"))
+}
+
+/// The other tests read the current manual, so they cover a released example only as long as that manual has it.
+#[test]
+fn no_released_example_loses_its_test() {
+    for (page, block) in retired_examples().filter(|(page, block)| page.needs_another_test(block)) {
+        let is_run = recovery_of_0_4_0().any(|tested| tested.text == block.text);
+        assert!(is_run || page.differs_deliberately(block), "{}: nobody runs\n{}", page.name().display(), block.text);
     }
 }
 
 #[test]
 fn every_example_is_run_by_somebody() {
-    for document in documents() {
-        for Block { language, text, .. } in blocks(&document) {
+    for Page { path: document, blocks, .. } in PAGES.iter().filter(|page| page.release.is_none()) {
+        for Block { language, text, .. } in blocks {
             let place = document.display();
             match language.as_str() {
                 "bash" | "python" | "toml" => {}

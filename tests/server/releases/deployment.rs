@@ -131,6 +131,14 @@ impl Deployment {
         expect_replaced(&mut primary);
         standby
     }
+
+    /// Continues from the snapshot `merged`: the promoted server merges the stranded writes that arrived late.
+    pub fn continue_merge(&self, env: Env) {
+        let mut promoted = self.start_standby(env);
+        self.play(&mut promoted, "merged");
+        let warnings = promoted.warnings();
+        assert!(warnings.iter().all(|line| line.contains("stranded")), "{warnings:?}");
+    }
 }
 
 fn is_embedded(data_dir: &Path) -> bool {

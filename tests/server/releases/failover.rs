@@ -2,10 +2,11 @@
 //! `failover.py` and `diverged.py` in `tests/fixtures/record` show what each list of steps checks.
 
 use super::deployment::{Deployment, ShiftedClock, expect_replaced};
-use super::released::{RELEASES_SINCE_0_3_0, RELEASES_SINCE_0_4_0, fixture, unzipped};
+use super::released::{RELEASES_SINCE_0_3_0, RELEASES_SINCE_0_4_0, RELEASES_SINCE_0_5_0, fixture, unzipped};
 use crate::archives::{history_of, stop, wait_until_shipped};
+use crate::documents::{path, recovery_of_0_4_0};
 use crate::dumps::{embedded, succeeded};
-use crate::support::{sized, text, wait_until};
+use crate::support::{sized, text, unconfigured, wait_until};
 use crate::v1::Client;
 
 fn deployments(snapshot: &str, clock: Option<&ShiftedClock>) -> impl Iterator<Item = Deployment> {
@@ -135,9 +136,13 @@ fn stranded_writes_of_a_release_are_reported_and_both_servers_keep_their_data() 
         deployment.play(&mut former_primary, "former-primary");
         expect_replaced(&mut former_primary);
 
-        let command = ["archive", "merge", "--history", &histories(&deployment)[0], "--force"];
-        // Both servers have changed the same counters, and the release does not mark replacements.
-        crate::dumps::expect_refusal(promoted.ombak(&command[..4]), "--force");
+        let [stranded, _] = histories(&deployment);
+        let mut command = vec!["archive", "merge", "--history", &stranded];
+        if deployment.fixtures.starts_with("0.4.0") {
+            // Both servers have changed the same counters, and this release does not mark replacements.
+            crate::dumps::expect_refusal(promoted.ombak(&command), "--force");
+            command.push("--force");
+        }
         let merge = || text(&promoted.ombak(&command).stdout);
         let (before, first, after) = (promoted.printed(&["export"]), merge(), promoted.printed(&["export"]));
         assert!(first.contains("15 merged, 1 already present, 3 skipped") && after != before, "{first}");
@@ -149,6 +154,49 @@ fn stranded_writes_of_a_release_are_reported_and_both_servers_keep_their_data() 
         assert_eq!(value("sets", "b", "small"), serde_json::json!(["contested", "east", "kept", "west"]));
         assert_eq!(value("maps", "orders", "contested"), serde_json::json!({ "by_register": "west" }));
     }
+}
+
+#[test]
+fn a_merge_by_a_release_is_continued_and_applies_each_write_once() {
+    let Some(clock) = ShiftedClock::new() else { return };
+    for release in RELEASES_SINCE_0_5_0 {
+        let deployment = Deployment::unpack(format!("{release}/merged"), "merged", Some(&clock));
+        deployment.continue_merge(&deployment.archiving());
+    }
+}
+
+#[test]
+fn merged_writes_are_restored_after_a_release_has_pruned_their_history() {
+    let Some(clock) = ShiftedClock::new() else { return };
+    for release in RELEASES_SINCE_0_5_0 {
+        let deployment = Deployment::unpack(format!("{release}/merged"), "pruned", Some(&clock));
+        check_restore(&deployment, &clock, &["--from-archive", &deployment.archive_url], "pruned");
+    }
+}
+
+#[test]
+fn the_runbook_of_0_4_0_recovers_stranded_objects() {
+    let Some(clock) = ShiftedClock::new() else { return };
+    let deployment = Deployment::unpack("0.4.0/stranded".into(), "stranded", Some(&clock));
+    let mut promoted = deployment.start_standby(&deployment.archiving());
+    wait_until("the stranded writes are reported", || !promoted.warnings().is_empty());
+    let mut printed = String::new();
+    for block in recovery_of_0_4_0() {
+        let script = block
+            .text
+            .replace("s3://backups/ombak", &deployment.archive_url)
+            .replace("5831f012ee71b3db", &histories(&deployment)[0])
+            .replace("2030-01-31T14:00:00Z", "2025-01-01T00:45:04Z")
+            .replace("maps/users", "maps/orders");
+        let mut shell = unconfigured("sh");
+        shell.envs(clock.env.clone()).envs(deployment.archiving()).env("OMBAK_DATA_DIR", &promoted.data_dir);
+        shell.env("PATH", path()).current_dir(promoted.data_dir.parent().unwrap());
+        printed += &succeeded(shell.args(["-ec", &script]).output().unwrap());
+    }
+    assert!(printed.contains("\tupdate\teast-creates\t"), "{printed}");
+    let recovered = Client::of(&promoted).get("/v1/types/maps/buckets/orders/keys/east-creates");
+    assert_eq!(recovered["value"], serde_json::json!({ "by_register": "east" }));
+    promoted.expect_warning("stranded");
 }
 
 #[test]

@@ -37,6 +37,21 @@ fn a_copy_of_a_released_data_directory_is_whole_after_a_compaction_and_a_crash()
     RELEASES.into_iter().rev().take(sized(1, RELEASES.len())).for_each(|release| check_data_directory(release, true));
 }
 
+/// `tests/fixtures/record/cleanup.py` describes the two states.
+#[test]
+fn an_unfinished_cleanup_of_0_5_0_changes_no_value() {
+    for state in ["copying", "sweeping"] {
+        let dir = tempfile::tempdir().unwrap();
+        let data = dir.path().join("data");
+        unpack("0.5.0/cleanups", &format!("{state}.tar.gz"), &data);
+        make_original(&data);
+        let mut server = start(&data, &[]);
+        Target::of(&server).play("0.5.0/cleanups", &format!("{state}.steps.gz"));
+        server.kill();
+        server.printed(&["check"]);
+    }
+}
+
 #[test]
 fn a_released_dump_is_restored() {
     // Other tests restore smaller dumps of the later releases.
