@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::in_process::InProcess;
 use crate::receipts::grpc::{serve_maps, visible_value};
-use crate::receipts::{A_MOMENT, server, wait_until_visible};
+use crate::receipts::{server, wait_for_disk_waiters, wait_until_visible};
 use crate::requests::{field, get, in_set, map, put, set, update};
 use crate::support::{frame, wait_until};
 
@@ -110,6 +110,12 @@ fn cases() -> Vec<(ControlRequest, Shows)> {
             },
             |reply| matches!(reply, ControlReply::MapPut { .. }),
         ),
+    ]
+}
+
+/// Each of these holds the same lock until it is durable, so only one at a time can wait for the disk.
+fn bucket_type_changes() -> Vec<(ControlRequest, Shows)> {
+    vec![
         (ControlRequest::BucketTypeCreate { name: "own".into(), props_json: None }, |reply| {
             matches!(reply, ControlReply::BucketTypeCreated { .. })
         }),
@@ -125,6 +131,13 @@ fn cases() -> Vec<(ControlRequest, Shows)> {
 
 #[test]
 fn no_request_is_answered_by_what_is_not_synced() {
+    check_during_stall(cases());
+    for case in bucket_type_changes() {
+        check_during_stall(vec![case]);
+    }
+}
+
+fn check_during_stall(cases: Vec<(ControlRequest, Shows)>) {
     let server = server();
     let mut first = server.connect();
     let runtime = server.runtime.as_ref().unwrap();
@@ -154,18 +167,21 @@ fn no_request_is_answered_by_what_is_not_synced() {
         let dir = dir.clone();
         async move { request(&dir, &put_new).await.unwrap() }
     });
-    wait_until_visible(&server, "last", "k");
+    let mut unsynced = wait_until_visible(&server, "last", "k");
     runtime.block_on(async {
-        wait_until("the put to the map is visible", || visible_value(&maps, "new"));
-        let asked = cases().into_iter().map(|(asked, shows)| {
+        wait_until("the put to the map is visible", || visible_value(&maps, "new", &mut unsynced));
+        let asked = cases.into_iter().map(|(asked, shows)| {
             let (dir, question) = (dir.clone(), asked.clone());
             (asked, shows, tokio::spawn(async move { request(&dir, &question).await.unwrap() }))
         });
         let asked: Vec<_> = asked.collect();
-        tokio::time::sleep(A_MOMENT).await;
-        for (asked, _, answer) in &asked {
-            assert!(!answer.is_finished(), "{asked:?} was answered");
-        }
+        let expect_no_response = || {
+            for (asked, _, answer) in &asked {
+                assert!(!answer.is_finished(), "{asked:?} was answered");
+            }
+        };
+        // The first connection and the put to the map wait too.
+        wait_for_disk_waiters(&unsynced, asked.len() + 2, expect_no_response);
 
         // These answers show no write. The server knows a bucket type only once it is durable.
         let status = ControlRequest::BucketTypeStatus { name: "own".into() };
@@ -180,6 +196,7 @@ fn no_request_is_answered_by_what_is_not_synced() {
         let mut fed = request_stream(&dir, &ControlRequest::MapBackup { standby }).await.unwrap();
         assert!(matches!(fed.next().await.unwrap(), ControlReply::MapBackup { .. }));
 
+        expect_no_response();
         server.disk.go_on();
         for (asked, shows, answer) in asked {
             let reply = answer.await.unwrap();

@@ -41,7 +41,7 @@ fn what_is_durable_stays_readable_on_old_connections() {
     for request in [put("default", "b", "lost", "v"), Request::Ping, get("default", "b", "kept")] {
         writer.send(&frame(request.code().number(), &request.encode()));
     }
-    wait_until_visible(&server, "b", "lost");
+    drop(wait_until_visible(&server, "b", "lost"));
     server.disk.fail();
 
     let (code, payload) = writer.receive();
@@ -75,7 +75,7 @@ fn a_stream_ends_with_one_error_where_it_would_show_a_write_that_failed() {
     server.disk.stall();
     let lost = put("default", "b", "lost", "v");
     writer.send(&frame(lost.code().number(), &lost.encode()));
-    wait_until_visible(&server, "b", "lost");
+    drop(wait_until_visible(&server, "b", "lost"));
     let list = Request::ListKeys(RpbListKeysReq { bucket: Some("b".into()), ..Default::default() });
     reader.send(&frame(list.code().number(), &list.encode()));
     server.disk.fail();

@@ -22,7 +22,7 @@ use tonic::Code;
 
 use crate::grpc_client::*;
 use crate::in_process::InProcess;
-use crate::receipts::{A_MOMENT, server};
+use crate::receipts::{server, wait_for_disk_waiters};
 use crate::support::{block_on, text, wait_until};
 
 /// Serves the maps in the server's store. It runs on the runtime of the caller.
@@ -63,7 +63,7 @@ pub async fn serve_maps(server: &InProcess) -> (Maps, SocketAddr) {
 }
 
 /// The value of a key in the map `m`, whether it is durable or not.
-pub fn visible_value(maps: &Maps, key: &'static str) -> Option<String> {
+pub fn visible_value(maps: &Maps, key: &'static str, receipt: &mut Receipt) -> Option<String> {
     let map = atomix::MapName {
         protocol_namespace: "default".into(),
         protocol_name: "test".into(),
@@ -71,7 +71,7 @@ pub fn visible_value(maps: &Maps, key: &'static str) -> Option<String> {
         primitive_name: "m".into(),
     };
     let partition = maps.find(home(key), &map).unwrap();
-    let found = block_on(maps.get(partition, &MapKey { map, key: key.into() }, &mut Receipt::default()));
+    let found = block_on(maps.get(partition, &MapKey { map, key: key.into() }, receipt));
     found.unwrap().map(|found| text(&found.value))
 }
 
@@ -102,8 +102,9 @@ fn no_method_tells_of_what_is_not_synced() {
             let mut client = client.clone();
             async move { remove(&mut client, "gone", 0).await.unwrap() }
         });
+        let mut unsynced = Receipt::default();
         for (key, value) in [("foo", Some("new")), (OTHER, Some("new")), ("gone", None)] {
-            wait_until("the write is visible", || visible_value(&maps, key).as_deref() == value);
+            wait_until("the write is visible", || visible_value(&maps, key, &mut unsynced).as_deref() == value);
         }
 
         type Answer = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -163,10 +164,13 @@ fn no_method_tells_of_what_is_not_synced() {
             ),
         ];
         let asked: Vec<_> = asked.into_iter().map(|(name, answer)| (name, tokio::spawn(answer))).collect();
-        tokio::time::sleep(A_MOMENT).await;
-        for (name, answer) in &asked {
-            assert!(!answer.is_finished(), "{name} was answered");
-        }
+        let expect_no_response = || {
+            for (name, answer) in &asked {
+                assert!(!answer.is_finished(), "{name} was answered");
+            }
+        };
+        // The three writes wait too.
+        wait_for_disk_waiters(&unsynced, asked.len() + 3, expect_no_response);
 
         // These methods report members and terms. A barrier concerns only the stream.
         let mut groups = PartitionServiceClient::connect(format!("http://{address}")).await.unwrap();
@@ -182,6 +186,7 @@ fn no_method_tells_of_what_is_not_synced() {
         stream.expect_ok().await;
         drop(standby.list_digests(ListDigestsRequest { partition: 99, after: Default::default() }).await.unwrap_err());
 
+        expect_no_response();
         server.disk.go_on();
         for (name, answer) in asked {
             answer.await.unwrap_or_else(|error| panic!("{name}: {error}"));

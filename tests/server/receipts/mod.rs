@@ -7,8 +7,6 @@ mod failure;
 mod grpc;
 mod pbc;
 
-use std::time::Duration;
-
 use ombak::config::Config;
 use ombak::domain::key::{BucketName, ObjectName};
 use ombak::domain::props::{Property, PropsChange};
@@ -17,10 +15,6 @@ use ombak::receipt::Receipt;
 
 use crate::in_process::InProcess;
 use crate::support::wait_until;
-
-/// An answer that waits for nothing usually arrives within this time. If it does not, the test checks less, but it does
-/// not fail.
-const A_MOMENT: Duration = Duration::from_millis(300);
 
 /// Starts a server with bucket types for data types. Its disk works.
 fn server() -> InProcess {
@@ -35,8 +29,8 @@ fn server() -> InProcess {
     server
 }
 
-/// Returns when readers can see an object, whether it is durable or not.
-fn wait_until_visible(server: &InProcess, bucket: &'static str, key: &'static str) {
+/// Returns when readers can see an object, whether it is durable or not. The result is the reader's receipt.
+fn wait_until_visible(server: &InProcess, bucket: &'static str, key: &'static str) -> Receipt {
     let name = ObjectName { bucket: BucketName::new(None, bucket.into()), key: key.into() };
     // This function tells nobody of the object, so it does not wait for the receipt.
     let mut receipt = Receipt::default();
@@ -45,4 +39,17 @@ fn wait_until_visible(server: &InProcess, bucket: &'static str, key: &'static st
         !server.runtime.as_ref().unwrap().block_on(read).unwrap().is_deleted()
     });
     assert!(!receipt.is_durable(), "the disk is not held back");
+    receipt
+}
+
+/// Waits until exactly `count` tasks wait for the disk. `unsynced` is the receipt of any write that the disk holds back.
+/// `expect_no_response` runs after each count, so an early response fails the test immediately.
+#[track_caller]
+fn wait_for_disk_waiters(unsynced: &Receipt, count: usize, expect_no_response: impl Fn()) {
+    wait_until(&format!("{count} tasks wait for the disk"), || {
+        // A receipt's debug output lists the waiters of its log, each as a pair of a position and a channel.
+        let waiters = format!("{unsynced:?}").matches("(LogPosition(").count();
+        expect_no_response();
+        if waiters == count { Ok(()) } else { Err(format!("{waiters} are waiting")) }
+    });
 }

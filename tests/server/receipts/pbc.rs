@@ -9,7 +9,7 @@ use ombak::message::generated::rpb_index_req::IndexQueryType;
 use ombak::message::generated::*;
 use ombak::message::{Reply, Request};
 
-use crate::receipts::{A_MOMENT, server, wait_until_visible};
+use crate::receipts::{server, wait_for_disk_waiters, wait_until_visible};
 use crate::requests::{allow_siblings, counter, delete, fetch, get, put, set, update};
 use crate::support::{Connection, frame};
 
@@ -112,14 +112,6 @@ fn cases() -> Vec<Case> {
                 |reply: &Reply| matches!(reply, Reply::ListKeys(reply) if reply.keys.iter().any(|key| key == "new"));
             replies.iter().any(named)
         }),
-        case(set_props("b2"), |replies| matches!(replies, [Reply::SetBucket])),
-        case(Request::ResetBucket(RpbResetBucketReq { bucket: some("own props"), r#type: None }), |replies| {
-            matches!(replies, [Reply::ResetBucket])
-        }),
-        case(
-            Request::SetBucketType(Box::new(RpbSetBucketTypeReq { r#type: some("sets"), props: props(2) })),
-            |replies| matches!(replies, [Reply::SetBucket]),
-        ),
         case(
             Request::MapReduce(RpbMapRedReq { request: some(job), content_type: some("application/json") }),
             |replies| {
@@ -150,6 +142,21 @@ fn cases() -> Vec<Case> {
             is_refused(replies, r#"{precondition,{not_present,<<"not there">>}}"#)
         }),
         case(update("counters", "own", counter(1)), |replies| matches!(replies, [Reply::DtUpdate(_)])),
+    ]
+}
+
+/// Each of these holds the same lock until it is durable, so only one at a time can wait for the disk.
+fn property_changes() -> Vec<Case> {
+    let case = |request, shows| Case { request, shows };
+    vec![
+        case(set_props("b2"), |replies| matches!(replies, [Reply::SetBucket])),
+        case(Request::ResetBucket(RpbResetBucketReq { bucket: some("own props"), r#type: None }), |replies| {
+            matches!(replies, [Reply::ResetBucket])
+        }),
+        case(
+            Request::SetBucketType(Box::new(RpbSetBucketTypeReq { r#type: some("sets"), props: props(2) })),
+            |replies| matches!(replies, [Reply::SetBucket]),
+        ),
     ]
 }
 
@@ -187,9 +194,17 @@ fn replies(connection: &mut Connection) -> Vec<Reply> {
 fn no_code_is_answered_by_what_is_not_synced() {
     let served = |code: &&Code| code.is_served() && code.direction() != Direction::Reply;
     let served: BTreeSet<u8> = Code::ALL.iter().filter(served).map(|code| code.number()).collect();
-    let requests: Vec<_> = cases().into_iter().map(|case| case.request).chain(telling_nothing()).collect();
+    let requests: Vec<_> =
+        cases().into_iter().chain(property_changes()).map(|case| case.request).chain(telling_nothing()).collect();
     assert_eq!(requests.iter().map(|request| request.code().number()).collect::<BTreeSet<_>>(), served);
 
+    check_during_stall(cases());
+    for case in property_changes() {
+        check_during_stall(vec![case]);
+    }
+}
+
+fn check_during_stall(cases: Vec<Case>) {
     let server = server();
     let mut first = server.connect();
     for request in before() {
@@ -197,25 +212,33 @@ fn no_code_is_answered_by_what_is_not_synced() {
     }
     server.disk.stall();
     meanwhile().iter().for_each(|request| send(&mut first, request));
-    wait_until_visible(&server, "last", "k");
+    let unsynced = wait_until_visible(&server, "last", "k");
 
-    let mut asked: Vec<_> = cases().into_iter().map(|case| (server.connect(), case)).collect();
+    let mut asked: Vec<_> = cases.into_iter().map(|case| (server.connect(), case)).collect();
     for (connection, case) in &mut asked {
         send(connection, &case.request);
         send(connection, &Request::Ping);
     }
-    std::thread::sleep(A_MOMENT);
+    let expect_no_response = || {
+        for (connection, case) in &asked {
+            connection.stream.set_nonblocking(true).unwrap();
+            let answered = connection.stream.peek(&mut [0]);
+            assert!(
+                matches!(&answered, Err(error) if error.kind() == ErrorKind::WouldBlock),
+                "{:?} was answered",
+                case.request
+            );
+            connection.stream.set_nonblocking(false).unwrap();
+        }
+    };
+    // The first connection waits too.
+    wait_for_disk_waiters(&unsynced, asked.len() + 1, expect_no_response);
     for request in telling_nothing() {
         let mut other = server.connect();
         send(&mut other, &request);
         other.receive();
     }
-    for (connection, case) in &asked {
-        connection.stream.set_nonblocking(true).unwrap();
-        let answered = connection.stream.peek(&mut [0]);
-        assert!(matches!(&answered, Err(error) if error.kind() == ErrorKind::WouldBlock), "{:?}", case.request);
-        connection.stream.set_nonblocking(false).unwrap();
-    }
+    expect_no_response();
     server.disk.go_on();
     for (connection, case) in &mut asked {
         let replies = replies(connection);
