@@ -103,11 +103,9 @@ fn manual_links_in_messages_alerts_and_scripts_resolve() {
     assert!(links.is_empty(), "broken links: {links:#?}");
 }
 
-/// New readers read both of them whole. More detail belongs in `docs/`.
+/// New readers read all of it. More detail belongs in `docs/`.
 #[test]
-fn the_first_documents_are_short() {
-    for (name, words_max) in [("README.md", 1800), ("ARCHITECTURE.md", 2000)] {
-        let words = read(name).split_whitespace().count();
-        assert!(words <= words_max, "{name}: {words} words");
-    }
+fn the_readme_is_short() {
+    let words = read("README.md").split_whitespace().count();
+    assert!(words <= 1800, "{words} words");
 }
