@@ -42,6 +42,11 @@ pub fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap())
 }
 
+/// The seed for a test's random choices. Only the nightly run varies it.
+pub fn seed() -> u64 {
+    setting("OMBAK_TEST_SEED", 1)
+}
+
 /// The command `ombak`, without configuration from the environment. `OMBAK_TEST_PROGRAM` can name another build of it.
 pub fn ombak() -> Command {
     let program = std::env::var_os("OMBAK_TEST_PROGRAM").unwrap_or(env!("CARGO_BIN_EXE_ombak").into());
@@ -374,6 +379,10 @@ pub fn serve(data_dir: &Path) -> Command {
     command.arg("--data-dir").arg(data_dir).args(["serve", "--pbc", "127.0.0.1:0"]);
     command.env("OMBAK_GRPC_LISTEN", "127.0.0.1:0");
     command.env("OMBAK_HTTP_LISTEN", "127.0.0.1:0");
+    // The defaults of these limits are too short for a busy machine. Tests of the limits set their own values.
+    for limit in ["SEARCH_WAIT_MS", "MAPREDUCE_JAVASCRIPT_TIMEOUT_MS_MAX"] {
+        command.env(format!("OMBAK_{limit}"), PATIENCE.as_millis().to_string());
+    }
     on_cluster(&mut command, data_dir);
     command
 }

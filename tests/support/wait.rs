@@ -55,6 +55,13 @@ pub fn wait_until<C: Check>(what: &str, mut condition: impl FnMut() -> C) -> C::
     }
 }
 
+/// For tests of a timer, whose preparation must finish before that timer expires. Calls `prepare` with a timeout in
+/// milliseconds, and with longer ones for as long as it returns `None`.
+#[track_caller]
+pub fn with_sufficient_timeout<T>(prepare: impl FnMut(u64) -> Option<T>) -> T {
+    [3000, 9000, 27_000].into_iter().find_map(prepare).expect("the preparation failed with every timeout")
+}
+
 /// Runs a future inside a condition of [`wait_until`]. The test must use a multi-threaded runtime.
 pub fn block_on<F: Future>(future: F) -> F::Output {
     tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(future))

@@ -207,8 +207,9 @@ mod tests {
     fn a_spare_has_one_owner_and_the_wanted_zeros() {
         let spares = Spares::new(usize::MAX);
         let work = |mark: u8| {
+            let mut random = fastrand::Rng::with_seed(mark.into());
             for _ in 0..500 {
-                let size = fastrand::usize(FROM_BYTES_MIN..4 * FROM_BYTES_MIN);
+                let size = random.usize(FROM_BYTES_MIN..4 * FROM_BYTES_MIN);
                 let block = spares.take_zeroed(size).unwrap_or_else(|| map(size));
                 // SAFETY: the block has this size, and is not used once it is kept.
                 unsafe {

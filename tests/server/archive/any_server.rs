@@ -2,6 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, Instant, SystemTime};
 
 use ombak::message::Reply;
@@ -11,12 +12,12 @@ use crate::archives::*;
 use crate::company::{noise, put_bytes};
 use crate::dumps::{contents, expect_contents, expect_refusal, fill, succeeded};
 use crate::requests::get;
-use crate::support::{frame, setting, sized, text, wait_until};
+use crate::support::{frame, seed, setting, sized, text, wait_until};
 
-/// Sends writes from `first` on without waiting, until the server is gone. Returns when each was acknowledged.
-fn load(mut stream: TcpStream, first: u64) -> Vec<Instant> {
+/// Sends writes from `first` on without waiting, until the server is gone. Reports when each was acknowledged.
+fn load(mut stream: TcpStream, first: u64, acknowledged: &Sender<Instant>) {
     const AHEAD: u64 = 8;
-    let (mut acknowledged, mut length) = (Vec::new(), [0; 4]);
+    let mut length = [0; 4];
     for number in first.. {
         let request = write(number);
         let mut answered = stream.write_all(&frame(request.code().number(), &request.encode()));
@@ -25,13 +26,14 @@ fn load(mut stream: TcpStream, first: u64) -> Vec<Instant> {
                 let mut reply = vec![0; u32::from_be_bytes(length) as usize];
                 stream.read_exact(&mut reply).map(|()| assert_ne!(reply[0], 0, "{}", reply.escape_ascii()))
             });
-            acknowledged.extend(answered.is_ok().then(Instant::now));
+            if answered.is_ok() {
+                acknowledged.send(Instant::now()).unwrap();
+            }
         }
         if answered.is_err() {
             break;
         }
     }
-    acknowledged
 }
 
 fn last_base(site: &Site) -> String {
@@ -46,6 +48,7 @@ fn a_dead_disk_leaves_a_prefix_of_the_writes() {
     let (interval, interval_text) = (Duration::from_millis(interval_ms), interval_ms.to_string());
     let (mut least, mut most) = (0, 0);
     let rounds = setting("OMBAK_ARCHIVE_KILL_ROUNDS", if is_timed { 20 } else { sized(2, 20) }) as usize;
+    let mut random = fastrand::Rng::with_seed(seed());
     for round in 0.. {
         let durability = ["fsync", "relaxed:1000"][round % 2];
         let mut server =
@@ -58,20 +61,26 @@ fn a_dead_disk_leaves_a_prefix_of_the_writes() {
         });
         let count =
             count.unwrap_or_else(|| panic!("round {round}: no prefix of {least} to {most} writes is {found:?}"));
-        // On a busy machine, few writes may be archived in a round.
-        if round >= rounds && count > 100 {
-            return;
+        if round == rounds {
+            return assert!(count > 100, "only {count} writes were archived");
         }
-        assert!(round < rounds.max(20), "only {count} writes were archived");
         wait_until_shipped(&server);
         let (history, stream) = (history_of(&server), server.connect().stream);
-        let writer = std::thread::spawn(move || load(stream, count));
-        std::thread::sleep(interval.mul_f64(3.5 + 2.0 * fastrand::f64()));
-        let asked = Instant::now();
-        let safe = asked - Duration::from_secs_f64(metric(&server, "lag_seconds").unwrap());
+        let (sender, acknowledgements) = channel();
+        let writer = std::thread::spawn(move || load(stream, count, &sender));
+        let mut acknowledged: Vec<_> = acknowledgements.iter().take(random.usize(101..200)).collect();
+        let goal = *acknowledged.last().unwrap();
+        if is_timed {
+            std::thread::sleep(interval.mul_f64(3.5 + 2.0 * random.f64()));
+        }
+        let safe = wait_until("these writes are archived", || {
+            let safe = Instant::now() - Duration::from_secs_f64(metric(&server, "lag_seconds").unwrap());
+            (is_timed || safe > goal).then_some(safe)
+        });
         let safe = if is_timed { safe.max(Instant::now() - 3 * interval) } else { safe };
         server.kill();
-        let acknowledged = writer.join().unwrap();
+        writer.join().unwrap();
+        acknowledged.extend(acknowledgements);
         (least, most) =
             (count + acknowledged.partition_point(|at| *at < safe) as u64, count + acknowledged.len() as u64 + 10);
         std::fs::remove_dir_all(site.path("data")).unwrap();

@@ -9,10 +9,11 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use fastrand::Rng;
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
-use crate::support::{PATIENCE, Server, cluster_env, sized};
+use crate::support::{PATIENCE, Server, cluster_env, seed, sized};
 use crate::v1::{Client, key};
 
 const BUYERS: usize = 32;
@@ -23,8 +24,8 @@ const PAUSE: Duration = Duration::from_millis(20);
 struct Shop(Vec<RwLock<SocketAddr>>);
 
 impl Shop {
-    fn attempt(&self, request: &str) -> Option<(u16, Json)> {
-        let mut stream = TcpStream::connect(*self.0[fastrand::usize(..self.0.len())].try_read().ok()?).ok()?;
+    fn attempt(&self, request: &str, random: &mut Rng) -> Option<(u16, Json)> {
+        let mut stream = TcpStream::connect(*self.0[random.usize(..self.0.len())].try_read().ok()?).ok()?;
         stream.set_read_timeout(Some(3 * PATIENCE)).unwrap();
         stream.write_all(request.as_bytes()).ok()?;
         let mut response = String::new();
@@ -44,8 +45,12 @@ impl Shop {
             "{method} {path} HTTP/1.0\r\nHost: localhost\r\nIdempotency-Key: {order}\r\n\
              Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
         );
+        let mut random = Rng::with_seed(seed() + order as u64);
         while began.elapsed() < 5 * PATIENCE {
-            match self.attempt(&request).filter(|(_, body)| fastrand::u8(..10) > 0 && !statuses(body).contains(&503)) {
+            match self
+                .attempt(&request, &mut random)
+                .filter(|(_, body)| random.u8(..10) > 0 && !statuses(body).contains(&503))
+            {
                 Some(response) => return response,
                 None => thread::sleep(PAUSE),
             }
@@ -159,9 +164,9 @@ fn transfers_that_retry_through_kills_neither_create_nor_lose_money() {
             json!({ "value": { "balance_counter": balance } }),
         );
     }
-    let plan: Vec<_> = (0..transfers)
-        .map(|_| (fastrand::usize(..ACCOUNTS), fastrand::usize(..ACCOUNTS), fastrand::i64(1..150)))
-        .collect();
+    let mut random = Rng::with_seed(seed());
+    let plan: Vec<_> =
+        (0..transfers).map(|_| (random.usize(..ACCOUNTS), random.usize(..ACCOUNTS), random.i64(1..150))).collect();
     let transfer = |shop: &Shop, order: usize| {
         let (from, to, amount) = plan[order];
         let require = json!([{ "field": "balance_counter", "at_least": amount }]);

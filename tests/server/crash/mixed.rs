@@ -3,16 +3,30 @@
 //! objects. The next server is also killed repeatedly, while it replays the log.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
-use std::time::Duration;
 
 use fastrand::Rng;
 
 use crate::crash::starts::Starts;
-use crate::load::{KINDS, NoWitness, Progress, Progresses, check, work};
-use crate::support::{Server, setting, sized};
+use crate::crash::wait_for_responses;
+use crate::load::{KINDS, Progress, Progresses, Witness, check, work};
+use crate::support::{Server, seed, setting, sized};
 
 const CONNECTIONS: u64 = 16;
+/// An optimized server gets more requests in each round.
+const SCALE: u64 = if cfg!(debug_assertions) { 1 } else { 10 };
+
+#[derive(Default)]
+struct ResponseCount(AtomicU64);
+
+impl Witness for ResponseCount {
+    fn sends(&self, _connection: u64) {}
+
+    fn answered(&self, _connection: u64, _kind: usize) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+}
 
 /// A data directory under load, and what its connections know.
 struct Load<'a> {
@@ -29,18 +43,19 @@ impl<'a> Load<'a> {
         Self { data, server, done: vec![[0; KINDS]; CONNECTIONS as usize], total: 0, lost_in_flight: 0 }
     }
 
-    /// Puts load on the server for a time, and then kills it.
-    fn kill_after(&mut self, length: Duration) -> Vec<Progresses> {
+    /// Puts load on the server until it has sent this many responses, and then kills it.
+    fn kill_after(&mut self, responses: u64) -> Vec<Progresses> {
+        let received = &ResponseCount::default();
         let (address, server) = (self.server.address, &mut self.server);
         let start = |own: u64| self.done[own as usize].map(|done| Progress { acknowledged: done, sent: done });
         thread::scope(|scope| {
             let clients: Vec<_> = (0..CONNECTIONS)
                 .map(|own| {
                     let start = start(own);
-                    scope.spawn(move || work(address, own, start, usize::MAX, &NoWitness))
+                    scope.spawn(move || work(address, own, start, usize::MAX, received))
                 })
                 .collect();
-            thread::sleep(length);
+            wait_for_responses(responses, || received.0.load(Ordering::Relaxed));
             server.kill();
             clients.into_iter().map(|client| client.join().unwrap()).collect()
         })
@@ -68,7 +83,7 @@ fn everything_is_whole_after_a_kill_at_any_time() {
     let data = dir.path().join("data");
     let (mut load, mut starts) = (Load::start(&data), Starts::default());
     for _ in 0..rounds {
-        let progresses = load.kill_after(Duration::from_millis(random.u64(20..800)));
+        let progresses = load.kill_after(random.u64(20..800) * SCALE);
         load.start_and_check(&progresses, &mut starts);
     }
     let Load { total, lost_in_flight, .. } = load;
@@ -85,7 +100,7 @@ fn everything_is_whole_after_kills_while_the_log_is_replayed() {
     let data = dir.path().join("data");
     let (mut load, mut starts) = (Load::start(&data), Starts::default());
     for _ in 0..rounds {
-        let progresses = load.kill_after(Duration::from_millis(random.u64(500..1500)));
+        let progresses = load.kill_after(random.u64(500..1500) * SCALE);
         for _ in 0..random.u32(1..4) {
             starts.kill_in_start(&data, &[], &mut random);
         }
@@ -96,7 +111,7 @@ fn everything_is_whole_after_kills_while_the_log_is_replayed() {
 
 /// Runs with a seed, and prints it.
 pub fn seeded() -> Rng {
-    let seed = setting("OMBAK_CRASH_SEED", fastrand::u64(..));
+    let seed = setting("OMBAK_CRASH_SEED", seed());
     println!("seed {seed}");
     Rng::with_seed(seed)
 }

@@ -9,7 +9,6 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
-use std::time::Duration;
 
 use ombak::message::generated::{DtOp, MapEntry};
 use ombak::message::{Reply, Request};
@@ -18,9 +17,6 @@ use crate::requests::*;
 use crate::support::{Connection, Server, frame, setting, sized, text, wait_until};
 
 const CONNECTIONS: usize = 16;
-/// The shortest duration of a round. It also lasts until there are enough replies.
-const ROUND: Duration = Duration::from_secs(1);
-const REPLIES_MIN: u64 = 200;
 
 const SHARED: &str = "shared";
 /// The reply to an update without `return_body`.
@@ -150,8 +146,7 @@ fn nothing_acknowledged_is_lost_and_nothing_is_doubled() {
                     scope.spawn(move || increment_until_killed(address, connection, replies))
                 })
                 .collect();
-            thread::sleep(ROUND);
-            wait_until("the clients have received enough responses", || replies.load(Ordering::Relaxed) >= REPLIES_MIN);
+            wait_for_responses(1000, || replies.load(Ordering::Relaxed));
             server.kill();
             for (client, total) in clients.into_iter().zip(&mut totals) {
                 let counts = client.join().unwrap();
@@ -178,6 +173,15 @@ fn nothing_acknowledged_is_lost_and_nothing_is_doubled() {
         expect_between(&format!("round {round}, shared counter"), counter_value(&mut connection, SHARED), shared[0]);
         expect_between(&format!("round {round}, shared map"), map_value(&mut connection, SHARED), shared[1]);
         assert_eq!(map_fields(&mut connection, "profile"), profile, "round {round}");
+    }
+}
+
+/// Waits until the clients have received `count` responses. It times out only if they make no progress.
+pub fn wait_for_responses(count: u64, received: impl Fn() -> u64) {
+    while let before = received()
+        && before < count
+    {
+        wait_until("the clients receive more responses", || received() > before);
     }
 }
 
@@ -210,7 +214,7 @@ fn member_name(connection: usize, number: u64) -> String {
 #[test]
 fn no_acknowledged_member_of_one_set_is_lost() {
     let rounds = setting("OMBAK_CRASH_ROUNDS", 2);
-    let round_length = Duration::from_secs(setting("OMBAK_CRASH_SECONDS", 1));
+    let responses = setting("OMBAK_CRASH_RESPONSES", 1000);
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
     let mut server = Server::start_on(&data, &[]);
@@ -228,8 +232,7 @@ fn no_acknowledged_member_of_one_set_is_lost() {
                     scope.spawn(move || add_until_killed(address, connection, first, replies))
                 })
                 .collect();
-            thread::sleep(round_length);
-            wait_until("the clients have received enough responses", || replies.load(Ordering::Relaxed) >= REPLIES_MIN);
+            wait_for_responses(responses, || replies.load(Ordering::Relaxed));
             server.kill();
             clients.into_iter().map(|client| client.join().unwrap()).collect()
         });

@@ -5,21 +5,20 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use tonic::Code;
 
 use super::standby::Follower;
+use crate::crash::wait_for_responses;
 use crate::grpc_client::*;
-use crate::support::{Server, reserved_address, setting, wait_until};
+use crate::support::{Server, reserved_address, setting};
 
 const WRITERS: usize = 8;
 const INCREMENTERS: usize = 4;
 const READERS: usize = 2;
 const KEYS_PER_WRITER: u64 = 16;
 const COUNTERS: usize = 2;
-/// A round runs until this many calls were answered. The test does not check it.
-const ANSWERS_MIN: u64 = 200;
 
 /// The possible states of a key that has only one writer: the last acknowledged change, or a later one with an unknown
 /// outcome.
@@ -201,7 +200,7 @@ fn check_versions(puts: &mut [Acknowledged]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_invariants_hold_over_crashes_and_a_standby_is_equal() {
     let rounds = setting("OMBAK_CRASH_ROUNDS", 2);
-    let length = Duration::from_secs(setting("OMBAK_CRASH_SECONDS", 1));
+    let responses = setting("OMBAK_CRASH_RESPONSES", 300);
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("primary");
     let standby_data = dir.path().join("standby");
@@ -231,8 +230,7 @@ async fn the_invariants_hold_over_crashes_and_a_standby_is_equal() {
             (0..INCREMENTERS).map(|n| tokio::spawn(increment(address, n, round, log.clone()))).collect();
         let readers: Vec<_> = (0..READERS).map(|_| tokio::spawn(read(address, floors.clone()))).collect();
         let answers = || log.answers.load(Ordering::Relaxed) - before;
-        tokio::time::sleep(length).await;
-        wait_until("the clients have received enough responses", || answers() >= ANSWERS_MIN);
+        wait_for_responses(responses, answers);
         // In every second round, the standby is killed together with the primary.
         if round % 2 == 0 {
             standby.kill();

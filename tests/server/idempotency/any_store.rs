@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::dumps::{backup, embedded, restored};
 use crate::requests::{counter, idempotency_key, update};
-use crate::support::{PATIENCE, Server, cluster_env, error_frame, sized, wait_until};
+use crate::support::{PATIENCE, Server, cluster_env, error_frame, seed, sized, wait_until};
 use crate::v1::{Client, key};
 
 pub fn status(server: &Server, method: &str, path: &str, idempotency_key: &str, body: &str) -> u16 {
@@ -237,11 +237,11 @@ fn dial(address: SocketAddr) -> Option<BufReader<TcpStream>> {
 }
 
 /// Passes each request, whose body is `1`, on to any server. It drops a third of the answers, as a gateway that times out.
-fn relay(client: TcpStream, servers: &Mutex<Vec<Option<SocketAddr>>>) {
+fn relay(client: TcpStream, servers: &Mutex<Vec<Option<SocketAddr>>>, mut random: fastrand::Rng) {
     let (mut client, mut connections) = (BufReader::new(client), [None, None]);
     while let Some(request) = head(&mut client) {
         client.skip_until(b'1').unwrap();
-        let at = fastrand::usize(..servers.lock().unwrap().len());
+        let at = random.usize(..servers.lock().unwrap().len());
         let answer = connections[at].take().or_else(|| dial(servers.lock().unwrap()[at]?)).and_then(|mut server| {
             server.get_mut().write_all((request + "1").as_bytes()).ok()?;
             let answer = head(&mut server)?;
@@ -251,7 +251,7 @@ fn relay(client: TcpStream, servers: &Mutex<Vec<Option<SocketAddr>>>) {
         if answer.is_none() {
             thread::sleep(Duration::from_millis(20));
         }
-        let answer = answer.filter(|_| fastrand::u8(..3) > 0).unwrap_or("HTTP/1.1 504 Gateway Timeout\r\n\r\n".into());
+        let answer = answer.filter(|_| random.u8(..3) > 0).unwrap_or("HTTP/1.1 504 Gateway Timeout\r\n\r\n".into());
         client.get_mut().write_all(answer.as_bytes()).unwrap();
     }
 }
@@ -281,9 +281,9 @@ fn sixteen_clients_that_retry_count_exactly_through_lost_answers_and_kills() {
         }
     };
     thread::scope(|scope| {
-        for _ in 0..16 {
+        for number in 0..16 {
             let (to_proxy, (accepted, _)) = (dial(proxy.local_addr().unwrap()).unwrap(), proxy.accept().unwrap());
-            scope.spawn(move || relay(accepted, addresses));
+            scope.spawn(move || relay(accepted, addresses, fastrand::Rng::with_seed(seed() + number)));
             scope.spawn(|| client(to_proxy));
         }
         let kills = if total > usual { 10 } else { 2 };

@@ -14,7 +14,7 @@ fn a_consistent_query_never_misses_the_preceding_write() {
 
 #[test]
 fn a_consistent_query_waits_for_large_objects() {
-    let server = &indexing(Server::start_with(&[("OMBAK_SEARCH_WAIT_MS", "60000")]), "sets/b");
+    let server = &indexing(Server::start(), "sets/b");
     assert_eq!(found(server, "*:*"), "");
     update(server, "sets/b", "k", json!({ "add_all": Vec::from_iter((0..4000).map(|it| format!("{it:01000}"))) }));
     for member in ["a", "b"] {

@@ -202,7 +202,7 @@ fn a_change_of_allow_mult_shows_and_hides_siblings() {
 #[ignore = "stress test, run by `.ci/run nightly`"]
 fn large_sets_are_part_of_a_build_and_are_not_lost_in_a_crash() {
     let dir = tempfile::tempdir().unwrap();
-    let start = || Server::start_on(&dir.path().join("data"), &[("OMBAK_SEARCH_WAIT_MS", "60000")]);
+    let start = || Server::start_on(&dir.path().join("data"), &[]);
     let add = |server: &Server, key, members: std::ops::Range<u32>| {
         update(server, "sets/b", key, json!({ "add_all": Vec::from_iter(members.map(|it| format!("{it:0200}"))) }));
     };

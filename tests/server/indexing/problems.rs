@@ -103,7 +103,7 @@ fn a_map_loses_only_the_values_that_its_schema_cannot_index() {
 #[test]
 #[ignore = "stress test, run by `.ci/run nightly`"]
 fn a_field_beyond_the_memory_limit_does_not_hide_its_map() {
-    let server = Server::start_with(&[("OMBAK_SEARCH_WAIT_MS", "60000")]);
+    let server = Server::start();
     // Each term includes the name of its field, so a long name reaches the limit with few members.
     let name = "n".repeat(4000) + "_set";
     for part in 0..3 {
