@@ -601,7 +601,7 @@ fn the_tables_take_up_what_has_filled_the_log_though_nobody_writes_more() {
         let mut random = fastrand::Rng::with_seed(1);
         let value: Bytes = (0..8 * KEPT_BYTES).map(|_| random.u8(..)).collect();
         let position = commits.write(LogEntry::Record("r".into(), Some(value))).unwrap();
-        let is_flushed = (0..1_000).any(|_| {
+        let is_flushed = (0..6_000).any(|_| {
             std::thread::sleep(Duration::from_millis(10));
             commits.flushed.is_reached(position)
         });

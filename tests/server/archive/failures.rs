@@ -1,7 +1,8 @@
 //! The ways in which other programs for continuous backups have failed.
 
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
 
 use ombak::message::Reply;
 
@@ -11,7 +12,7 @@ use crate::archives::*;
 use crate::company::{noise, noise_text, put_bytes};
 use crate::dumps::{done, expect_refusal, succeeded};
 use crate::requests::{counter, get, put, update};
-use crate::support::{Server, after_shell, http_get, serve, sized, text, wait_until};
+use crate::support::{Server, after_shell, http_get, serve, sized, text, wait_until, with_sufficient_timeout};
 
 fn wait_for_problem(server: &Server, problem: &str) {
     let has_it = |line: &str| line.starts_with("archive: PROBLEM: ") && line.contains(problem);
@@ -20,9 +21,9 @@ fn wait_for_problem(server: &Server, problem: &str) {
 
 #[test]
 fn a_restore_that_has_begun_outlasts_the_retention() {
+    const RETENTION: Duration = Duration::from_secs(3);
     let site = Site::new();
-    let server =
-        site.primary("data", &[("OMBAK_ARCHIVE_RETENTION_MS", "3000"), ("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "1000")]);
+    let server = site.primary("data", &[]);
     wait_until_shipped(&server);
     let of_history = site.pieces.join(history_of(&server));
     let (manifest, part) = (files(&of_history.join("bases")).remove(0), files(&of_history.join("parts")).remove(0));
@@ -34,14 +35,39 @@ fn a_restore_that_has_begun_outlasts_the_retention() {
     let slow = site.s3.another_endpoint();
     slow.set(Fault::HangsFor("GET", "/parts/"));
     let mut restore = restore.env("OMBAK_ARCHIVE_S3_ENDPOINT", &slow.endpoint).spawn().unwrap();
+    wait_until("the restore has read the manifest", || !slow.requests(&["GET", "/parts/"]).is_empty());
+    stop(server);
+
+    // The server may delete the parts one retention period after the manifest. From then on, deletes wait for the
+    // restore, however slow it is. Earlier deletes take effect.
+    let (restoring, restore_end) = mpsc::channel::<()>();
+    let (report_delay, delays) = mpsc::channel();
+    let watched_manifest = manifest.clone();
+    let watched_part = part.clone();
+    let mut withdrawn = Instant::now();
+    site.s3.intercept(move |line| {
+        if line.starts_with("POST") && line.contains("delete") && watched_part.exists() {
+            if watched_manifest.exists() {
+                withdrawn = Instant::now();
+            }
+            let _ = report_delay.send(withdrawn.elapsed());
+            if withdrawn.elapsed() >= RETENTION {
+                let _ = restore_end.recv();
+            }
+        }
+        None
+    });
+    let retention = RETENTION.as_millis().to_string();
+    let _server =
+        site.primary("data", &[("OMBAK_ARCHIVE_RETENTION_MS", &retention), ("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "1000")]);
     wait_until("the base is withdrawn", || !manifest.exists());
     assert!(part.exists());
     slow.set(Fault::None);
     assert!(restore.wait().unwrap().success());
+    drop(restoring);
     assert_eq!(State::of(&site.start("restored", &[])), State::after(20));
     wait_until("its parts are deleted", || !part.exists());
-    let deletes = site.s3.requests(&["POST", "delete"]);
-    assert!(deletes[1..].iter().any(|at| *at - deletes[0] >= Duration::from_secs(3)));
+    assert!(delays.try_iter().last() >= Some(RETENTION));
 }
 
 #[test]
@@ -70,22 +96,33 @@ fn a_restored_or_copied_directory_is_archived_in_a_history_of_its_own() {
 
 #[test]
 fn a_clone_that_passes_for_its_original_does_not_spoil_its_history() {
-    let site = Site::in_any_storage();
-    let original = site.primary("data", &[]);
-    make(&original, 0..30);
-    wait_until_shipped(&original);
-    let history = history_of(&original);
-    // Without this file a copy counts as the original, as the snapshot of a disk does.
-    for name in ["early", "late"] {
-        assert!(Command::new("cp").arg("-a").args([site.path("data"), site.path(name)]).status().unwrap().success());
-        std::fs::remove_file(site.path(name).join("IDENTITY")).unwrap();
-    }
-    let mut early = site.primary("early", &[("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "8000")]);
-    let mut connection = early.connect();
-    (0..50).for_each(|_| drop(done(&mut connection, &put("default", "b", "0", "999"))));
-    wait_until_shipped(&early);
-    make(&original, 30..40);
-    wait_until_shipped(&original);
+    let (site, original, history, mut early) = with_sufficient_timeout(|interval_ms| {
+        let began = Instant::now();
+        let site = Site::in_any_storage();
+        let mut original = site.primary("data", &[]);
+        make(&original, 0..30);
+        wait_until_shipped(&original);
+        let history = history_of(&original);
+        // Without this file a copy counts as the original, as the snapshot of a disk does.
+        for name in ["early", "late"] {
+            assert!(
+                Command::new("cp").arg("-a").args([site.path("data"), site.path(name)]).status().unwrap().success()
+            );
+            std::fs::remove_file(site.path(name).join("IDENTITY")).unwrap();
+        }
+        let mut early = site.primary("early", &[("OMBAK_ARCHIVE_BASE_INTERVAL_MS", &interval_ms.to_string())]);
+        let mut connection = early.connect();
+        (0..50).for_each(|_| drop(done(&mut connection, &put("default", "b", "0", "999"))));
+        wait_until_shipped(&early);
+        make(&original, 30..40);
+        wait_until_shipped(&original);
+        if began.elapsed() >= Duration::from_millis(interval_ms) {
+            original.warnings();
+            early.warnings();
+            return None;
+        }
+        Some((site, original, history, early))
+    });
     assert_eq!(site.restored(&["--history", &history]), State::after(40));
     let mut late = site.primary("late", &[]);
     make(&late, 30..35);
@@ -235,7 +272,7 @@ fn an_idle_server_uploads_only_heartbeats_and_a_busy_one_once_in_an_interval() {
     ];
     let server = site.primary("data", &env);
     wait_until_shipped(&server);
-    let began = std::time::Instant::now();
+    let began = Instant::now();
     make(&server, 0..300);
     wait_until_shipped(&server);
     let (segments, bases) = (site.s3.requests(&["PUT", "/log/"]).len(), site.s3.requests(&["PUT", "/bases/"]).len());
@@ -262,12 +299,17 @@ fn an_idle_server_uploads_only_heartbeats_and_a_busy_one_once_in_an_interval() {
 
 #[test]
 fn a_server_notices_that_its_archive_has_lost_a_piece() {
-    let site = Site::in_directory();
-    let mut server = site.primary("data", &[("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "4000")]);
-    wait_until_shipped(&server);
-    make(&server, 0..30);
-    wait_until_shipped(&server);
-    std::fs::remove_file(files(&site.pieces.join(history_of(&server)).join("log")).pop().unwrap()).unwrap();
+    let (site, mut server) = with_sufficient_timeout(|interval_ms| {
+        let site = Site::in_directory();
+        let began = Instant::now();
+        let mut server = site.primary("data", &[("OMBAK_ARCHIVE_BASE_INTERVAL_MS", &interval_ms.to_string())]);
+        server.warnings();
+        wait_until_shipped(&server);
+        make(&server, 0..30);
+        wait_until_shipped(&server);
+        std::fs::remove_file(files(&site.pieces.join(history_of(&server)).join("log")).pop()?).unwrap();
+        (began.elapsed() < Duration::from_millis(interval_ms)).then_some((site, server))
+    });
     wait_until("the gap is counted", || metric(&server, "gaps_total") == Some(1.0));
     wait_until_shipped(&server);
     server.expect_warning("files are missing from the archive");
@@ -295,20 +337,29 @@ fn credentials_come_from_a_file_that_may_change() {
 
 #[test]
 fn a_backlog_that_is_lost_during_a_base_leaves_a_gap_and_no_fault() {
-    let site = Site::new();
-    let env = [("OMBAK_ARCHIVE_BACKLOG_BYTES_MAX", "1MiB"), ("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "4s")];
-    let mut server = site.primary("data", &env);
-    wait_until_shipped(&server);
-    let puts = |folder| site.s3.requests(&["PUT", folder]).len();
-    let parts = puts("/parts/");
-    make(&server, 0..10);
-    wait_until_shipped(&server);
-    site.s3.set(Fault::HangsFor("PUT", "/log/"));
-    let segments = puts("/log/");
-    make(&server, 10..20);
-    wait_until("a segment hangs", || puts("/log/") > segments);
-    make(&server, 20..30);
-    wait_until("the next base has begun", || puts("/parts/") > parts);
+    let (site, mut server) = with_sufficient_timeout(|interval_ms| {
+        let site = Site::new();
+        let interval = interval_ms.to_string();
+        let env = [("OMBAK_ARCHIVE_BACKLOG_BYTES_MAX", "1MiB"), ("OMBAK_ARCHIVE_BASE_INTERVAL_MS", &interval)];
+        let began = Instant::now();
+        let mut server = site.primary("data", &env);
+        server.warnings();
+        wait_until_shipped(&server);
+        let puts = |folder| site.s3.requests(&["PUT", folder]).len();
+        let parts = puts("/parts/");
+        make(&server, 0..10);
+        wait_until_shipped(&server);
+        site.s3.set(Fault::HangsFor("PUT", "/log/"));
+        let segments = puts("/log/");
+        make(&server, 10..20);
+        wait_until("a segment hangs", || puts("/log/") > segments);
+        make(&server, 20..30);
+        if began.elapsed() >= Duration::from_millis(interval_ms) {
+            return None;
+        }
+        wait_until("the next base has begun", || puts("/parts/") > parts);
+        Some((site, server))
+    });
     put_bytes(&server, ("default", "large", "k"), noise(0, 2 << 20));
     wait_until("the gap is reported", || metric(&server, "gaps_total") > Some(0.0));
     site.s3.set(Fault::None);

@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::process::{Command, Stdio};
 
 use super::{fails, json_of, printed};
-use crate::support::{Server, ombak, text};
+use crate::support::{Server, ombak, text, with_sufficient_timeout};
 
 /// A command on the data directory of `server`, with a configuration file that has the addresses of `configured`.
 fn command(server: &Server, configured: &Server, line: &str) -> Command {
@@ -98,14 +98,24 @@ fn idle_streams_outlast_the_timeout() {
     let server = Server::start();
     printed(&server, r#"props set b {"props":{"changes_retention_ms":3600000}}"#);
     printed(&server, "put b k first");
-    let streams = ["watch b k --timeout 3", "changes b --follow --values --timeout 3"].map(|line| {
-        let mut child = command(&server, &server, line).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        assert!(lines.next().unwrap().unwrap().contains("first"));
-        (child, lines)
+    let mut longest_ms = 0;
+    let streams = ["watch b k", "changes b --follow --values"].map(|line| {
+        with_sufficient_timeout(|timeout_ms| {
+            longest_ms = longest_ms.max(timeout_ms);
+            let mut command = command(&server, &server, &format!("{line} --timeout {timeout_ms}ms"));
+            let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+            let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+            let Some(first) = lines.next() else {
+                let output = child.wait_with_output().unwrap();
+                assert!(text(&output.stderr).contains("no response within"), "{output:?}");
+                return None;
+            };
+            assert!(first.unwrap().contains("first"));
+            Some((child, lines))
+        })
     });
     // The streams stay idle until a longer timeout has expired.
-    assert_times_out("get b k", "3.5s");
+    assert_times_out("get b k", &format!("{}.5s", longest_ms / 1000));
     printed(&server, "put b k second");
     let results = streams.map(|(mut child, mut lines)| {
         let has_change = lines.any(|line| line.unwrap().contains("second"));

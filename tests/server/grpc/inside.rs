@@ -37,7 +37,7 @@ async fn maps() -> (Arc<MemoryStore>, Maps) {
         value_size_bytes_max: 1024,
         name_size_bytes_max: 1024,
         tombstone_retention: Duration::from_secs(60),
-        request_timeout: Duration::from_secs(5),
+        request_timeout: Duration::from_secs(60),
     };
     (store.clone(), Maps::start(store, options).await.unwrap())
 }

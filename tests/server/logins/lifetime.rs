@@ -14,14 +14,14 @@ use tonic_health::pb::health_client::HealthClient;
 
 use super::{Secured, call, expect_line, log_of, until_closed};
 use crate::grpc_client::{Client, Stream, entry, request};
-use crate::support::{Server, http_get};
+use crate::support::{Server, block_on, http_get, with_sufficient_timeout};
 
 const GET: &[u8] = b"\x0a\x01b\x12\x01k";
 
-async fn channel(secured: &Secured) -> Channel {
+async fn channel(secured: &Secured) -> Result<Channel, tonic::transport::Error> {
     let files = TlsClientFiles { authorities: Some(secured.dir.path().join("pem")), certificate: None };
     let endpoint = Endpoint::from_shared(format!("https://localhost:{}", secured.server.grpc.unwrap().port()));
-    endpoint.unwrap().connect_with_connector(TlsClient::new(&files).unwrap().connector()).await.unwrap()
+    endpoint?.connect_with_connector(TlsClient::new(&files).unwrap().connector()).await
 }
 
 fn sent_by<T>(user: &str, message: T) -> tonic::Request<T> {
@@ -30,10 +30,10 @@ fn sent_by<T>(user: &str, message: T) -> tonic::Request<T> {
     request
 }
 
-async fn backup(secured: &Secured, user: &str) -> Stream {
+async fn backup(secured: &Secured, user: &str) -> Result<Stream, Box<dyn std::error::Error>> {
     let (requests, sent) = tokio::sync::mpsc::channel(1);
-    let answers = Client::new(channel(secured).await).backup(sent_by(user, ReceiverStream::new(sent))).await;
-    Stream { requests, answers: answers.unwrap().into_inner() }
+    let answers = Client::new(channel(secured).await?).backup(sent_by(user, ReceiverStream::new(sent))).await;
+    Ok(Stream { requests, answers: answers?.into_inner() })
 }
 
 #[tokio::test]
@@ -44,10 +44,10 @@ async fn a_login_ends_with_its_user_or_its_password() {
         (10, "ops", "alter-user ops password=unused", "del-user ops; add-user ops", "no user 'ops' any more"),
         (20, "app", "alter-user app k=v", "alter-user app password=other", "'app' has a new password"),
     ] {
-        let (mut connection, mut stream) = (secured.log_in(user), backup(&secured, user).await);
+        let (mut connection, mut stream) = (secured.log_in(user), backup(&secured, user).await.unwrap());
         secured.run(harmless);
         assert_eq!(call(&mut connection, 9, GET).0, 10);
-        let mut partitions = PartitionServiceClient::new(channel(&secured).await);
+        let mut partitions = PartitionServiceClient::new(channel(&secured).await.unwrap());
         let watch = partitions.join_partition_group(sent_by(user, JoinPartitionGroupRequest::default())).await;
         let mut watch = watch.unwrap().into_inner();
         assert!(watch.message().await.unwrap().is_some());
@@ -61,18 +61,23 @@ async fn a_login_ends_with_its_user_or_its_password() {
         let refused = stream.next().await.and(stream.next().await).unwrap_err();
         assert!(refused.code() == Code::PermissionDenied && refused.message().contains(reason), "{refused}");
         // A new term is news for those who watch.
-        let mut other = backup(&secured, "bob").await;
+        let mut other = backup(&secured, "bob").await.unwrap();
         other.send(entries).await;
         other.expect_ok().await;
         assert_eq!(watch.message().await.unwrap_err().code(), Code::PermissionDenied);
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn the_timeout_ends_grpc_connections_without_a_login() {
-    let secured = Secured::start(&[("OMBAK_AUTHENTICATION_TIMEOUT_MS", "3000")]);
-    let mut stream = backup(&secured, "ops").await;
-    let _watch = HealthClient::new(channel(&secured).await).watch(HealthCheckRequest::default()).await.unwrap();
+    let (secured, mut stream, _watch) = with_sufficient_timeout(|timeout_ms| {
+        let secured = Secured::start(&[("OMBAK_AUTHENTICATION_TIMEOUT_MS", &timeout_ms.to_string())]);
+        let stream = block_on(backup(&secured, "ops")).ok()?;
+        let mut health = HealthClient::new(block_on(channel(&secured)).ok()?);
+        let watch = block_on(health.watch(HealthCheckRequest::default())).ok()?;
+        // A client reconnects by itself if the timeout has closed its first connection.
+        secured.server.logged("a client was refused").is_empty().then_some((secured, stream, watch))
+    });
     let _silent = secured.server.connect();
     for bytes in [&b"PRI"[..], b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0"] {
         until_closed(secured.server.grpc.unwrap(), bytes);

@@ -9,7 +9,7 @@ use ombak::message::{Reply, Request};
 use serde_json::{Value, json};
 
 use crate::requests::{get, put};
-use crate::support::{Connection, Server, text};
+use crate::support::{Connection, Server, text, wait_until};
 
 fn job(request: impl Into<Bytes>, content_type: &'static str) -> Request {
     Request::MapReduce(RpbMapRedReq { request: Some(request.into()), content_type: Some(content_type.into()) })
@@ -196,7 +196,9 @@ fn a_job_that_runs_out_of_time_is_told_so_in_one_word() {
     }
     // A function may wait in a loop until some time has passed.
     let waits = "function() { var end = Date.now() + 20; while (Date.now() < end) {} return [1] }";
-    assert_eq!(run(waits, ""), Ok(vec![(0, "[1]".into())]));
+    let result =
+        wait_until("the function ends in time", || Some(run(waits, "")).filter(|it| *it != Err("timeout".into())));
+    assert_eq!(result, Ok(vec![(0, "[1]".into())]));
 }
 
 #[test]

@@ -63,6 +63,8 @@ fn a_stall_of_the_disk_under_pipelined_puts_ends_with_it() {
     let server = InProcess::start(&Config { requests_in_flight_max: in_flight_max, ..Config::default() });
     server.disk.stall();
     let runtime = server.runtime.as_ref().unwrap();
+    let mut other = server.connect();
+    other.expect_alive();
     // The connections are made one by one, because the listener's backlog is short.
     let connect = || {
         let mut connection = server.connect();
@@ -75,9 +77,12 @@ fn a_stall_of_the_disk_under_pipelined_puts_ends_with_it() {
     let puts = streams.into_iter().enumerate();
     let puts: Vec<_> = puts.map(|(number, stream)| runtime.spawn(pipeline_puts(stream, number, PUTS))).collect();
     wait_until("the limit on requests is reached", || server.metric("ombak_requests_in_flight") == in_flight_max);
-    let mut other = server.connect();
-    other.stream.set_read_timeout(Some(Duration::from_millis(300))).unwrap();
     other.send_frame(1, b"");
+    // A server that accepts a later connection has been notified of the ping.
+    let free = server.free_connections();
+    let _later = server.connect();
+    wait_until("the server accepts a later connection", || server.free_connections() < free);
+    other.stream.set_read_timeout(Some(Duration::from_millis(300))).unwrap();
     assert!(other.stream.peek(&mut [0]).is_err(), "a request beyond the limit was answered");
     server.disk.go_on();
     let patience = tokio::time::Duration::from_secs(300);
@@ -179,6 +184,7 @@ fn what_is_sent_ahead_is_neither_lost_nor_read_without_bound() {
     first.send(&put_frame("first"));
     server.disk.wait_until_asked();
     second.send(&put_frame("second"));
+    wait_until("the second put waits for memory", || server.metric("ombak_store_writers_waiting") == 1);
     // No object has this key, so replies are small.
     let request = get("default", "b", &"k".repeat(4096));
     let ahead = frame(request.code().number(), &request.encode());

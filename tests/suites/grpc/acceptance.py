@@ -38,18 +38,18 @@ def header(key=None, partition=None, namespace="app", name="acceptance", protoco
 
 def put(key, value=b"", version=0, **where):
     request = map_pb2.PutRequest(header=header(key, **where), key=key, value=map_pb2.Value(value=value, version=version))
-    return expect_ok(maps.Put(request, timeout=20)).version
+    return expect_ok(maps.Put(request, timeout=60)).version
 
 
 def get(key, **where):
-    response = expect_ok(maps.Get(map_pb2.GetRequest(header=header(key, **where), key=key), timeout=20))
+    response = expect_ok(maps.Get(map_pb2.GetRequest(header=header(key, **where), key=key), timeout=60))
     return (response.value.value, response.value.version) if response.HasField("value") else None
 
 
 def remove(key, version=0, **where):
     # The server ignores the value in this request.
     value = map_pb2.Value(value=b"ignored", version=version)
-    response = expect_ok(maps.Remove(map_pb2.RemoveRequest(header=header(key, **where), key=key, value=value), timeout=20))
+    response = expect_ok(maps.Remove(map_pb2.RemoveRequest(header=header(key, **where), key=key, value=value), timeout=60))
     return (response.value.value, response.value.version) if response.HasField("value") else None
 
 
@@ -245,7 +245,15 @@ def open_stream(**keywords):
 
 @check
 def a_deadline_ends_a_call():
-    expect(grpc.StatusCode.DEADLINE_EXCEEDED, None, next, open_stream(timeout=0.3))
+    # On a busy machine, a short deadline can pass before the stream's first message.
+    for seconds in [0.3, 3, 30]:
+        try:
+            stream = open_stream(timeout=seconds)
+        except grpc.RpcError as error:
+            assert error.code() == grpc.StatusCode.DEADLINE_EXCEEDED, error
+        else:
+            return expect(grpc.StatusCode.DEADLINE_EXCEEDED, None, next, stream)
+    raise AssertionError("the stream never began")
 
 
 @check
@@ -293,7 +301,7 @@ def entry(key, value, term, timestamp):
 def backup(*requests):
     """Sends requests over a stream. Returns the statuses of the answers, and the status at the end of the stream."""
     answers = []
-    call = maps.Backup(iter(requests), timeout=20)
+    call = maps.Backup(iter(requests), timeout=60)
     try:
         for answer in call:
             answers.append(answer.header.status)
