@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
-use self::cluster::{Cluster, Process};
+use self::cluster::{Cluster, PRODUCTION_TIMEOUTS, Process};
 use self::etcd::kv_client::KvClient;
 use self::grpc_client::{connect, put};
 
@@ -77,14 +77,14 @@ fn start_etcd(cluster: &Cluster) -> (Vec<Process>, String) {
 
 async fn puts() {
     for count in 1..=3 {
-        let cluster = Cluster::of(count, &[]);
+        let cluster = Cluster::of(count, PRODUCTION_TIMEOUTS);
         let (_, latency) = rate_of_group(cluster.grpc(cluster.wait_until_whole()), 1, PHASE, &VALUE).await;
         println!("one client, {} backups: a median put takes {latency:.2?}", count - 1);
     }
     let mut ratios = Vec::new();
     // Each side runs alone, so that neither works in the other's time.
     for _ in 0..ROUNDS {
-        let cluster = Cluster::of(3, &[]);
+        let cluster = Cluster::of(3, PRODUCTION_TIMEOUTS);
         let (ours, _) = rate_of_group(cluster.grpc(cluster.wait_until_whole()), CLIENTS, PHASE, &VALUE).await;
         drop(cluster);
         let cluster = Cluster::new(&[]);
@@ -100,7 +100,7 @@ async fn puts() {
 }
 
 async fn takeover() {
-    let mut cluster = Cluster::of(3, &[]);
+    let mut cluster = Cluster::of(3, PRODUCTION_TIMEOUTS);
     for signal in ["KILL", "TERM"] {
         let mut times = Vec::new();
         for _ in 0..TAKEOVERS {
@@ -139,7 +139,7 @@ async fn takeover() {
 async fn memory() {
     let value: Vec<u8> = (0..64 * 1024).map(|_| fastrand::u8(..)).collect();
     for state in ["running", "slow", "paused"] {
-        let cluster = Cluster::of(3, &[("OMBAK_STORE_MEMORY_BYTES_MAX", "128MB")]);
+        let cluster = Cluster::of(3, &[PRODUCTION_TIMEOUTS, &[("OMBAK_STORE_MEMORY_BYTES_MAX", "128MB")]].concat());
         let primary = cluster.wait_until_whole();
         let disturbing = async {
             loop {

@@ -12,13 +12,13 @@ use futures_util::future::join_all;
 use tokio::runtime::Runtime;
 
 use crate::check;
-use crate::cluster::{Cluster, NAMES};
+use crate::cluster::{Cluster, NAMES, PRODUCTION_TIMEOUTS};
 use crate::disk::Disk;
 use crate::grpc_client::{Everything, everything, listed};
 use crate::journal::{Journal, build_library, preload};
 use crate::load::{COUNTERS, Load, Outcome, Request};
 use crate::proxy::{Mode, Proxy};
-use crate::support::{Env, Server, skip, wait_until};
+use crate::support::{Env, Server, seed, skip, wait_until};
 
 const ORDERS: [[usize; 3]; 6] = [[2, 1, 0], [0, 1, 2], [1, 0, 2], [0, 2, 1], [1, 2, 0], [2, 0, 1]];
 
@@ -35,13 +35,14 @@ struct Run {
 
 fn rounds(play: impl Fn(usize) -> Result<(), String>) {
     for round in 0..std::env::var("OMBAK_GROUP_ROUNDS").map_or(1, |rounds| rounds.parse().unwrap()) {
+        fastrand::seed(seed() + round as u64);
         play(round).unwrap_or_else(|fault| panic!("round {round}: {fault}"));
     }
 }
 
 impl Run {
     fn new(round: usize, count: usize, env: Env) -> Run {
-        Run::prepared(round, Cluster::new(env), count, |_, _| ())
+        Run::prepared(round, Cluster::new(&[PRODUCTION_TIMEOUTS, env].concat()), count, |_, _| ())
     }
 
     fn prepared(round: usize, cluster: Cluster, count: usize, prepare: impl Fn(usize, &mut Command)) -> Run {
@@ -197,7 +198,7 @@ fn the_primary_is_killed() {
 #[test]
 fn one_of_two_groups_serves_while_the_other_is_lost() {
     rounds(|round| {
-        let mut run = Run::start(round, Cluster::new(&[]), 3, |_, _| (), true);
+        let mut run = Run::start(round, Cluster::new(PRODUCTION_TIMEOUTS), 3, |_, _| (), true);
         let [primary, ..] = run.roles();
         let neighbour = run.neighbour.as_mut().unwrap();
         neighbour.kill(neighbour.wait_until_whole());
@@ -212,7 +213,7 @@ fn one_of_two_groups_serves_while_the_other_is_lost() {
 fn crash_at(round: usize, point: &str) -> Result<(), String> {
     let fault = format!("{point}:{}", if point == "mid-round" { 40 } else { 300 } + round);
     let plant = |member, command: &mut Command| _ = command.env("PLANTED_FAULT", if member == 0 { &fault } else { "" });
-    let mut run = Run::prepared(round, Cluster::new(&[]), 3, plant);
+    let mut run = Run::prepared(round, Cluster::new(PRODUCTION_TIMEOUTS), 3, plant);
     wait_until("the primary crashes", || {
         // On a busy machine, another member may have taken over.
         for other in
@@ -440,7 +441,7 @@ fn etcd_is_away() {
 
 /// Each disk keeps what was synced, and some of the rest. The primary's comes back last.
 fn cut_the_power(round: usize, fault: &str) -> Result<(), String> {
-    let cluster = Cluster::new(&[]);
+    let cluster = Cluster::new(PRODUCTION_TIMEOUTS);
     let (library, roots) = (build_library(cluster.dir.path()), [0, 1, 2].map(|member| cluster.root(member)));
     let journal = |member: usize| roots[member].with_extension("journal");
     let prepare = |member, command: &mut Command| {
@@ -487,7 +488,7 @@ fn members_of_an_earlier_release_are_upgraded() {
         *command = earlier;
     };
     rounds(|round| {
-        let mut run = Run::start(round, Cluster::new(&[]), 3, as_earlier, false);
+        let mut run = Run::start(round, Cluster::new(PRODUCTION_TIMEOUTS), 3, as_earlier, false);
         for member in ORDERS[round % ORDERS.len()] {
             run.cluster.signal(member, "TERM");
             assert!(run.cluster.wait_for_end(member).success());

@@ -19,7 +19,7 @@ use tonic::{Code, Status};
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
-use crate::cluster::{Cluster, NAMES, Process};
+use crate::cluster::{Cluster, NAMES, PRODUCTION_TIMEOUTS, Process};
 use crate::grpc_client::{PATIENCE, Stream, connect, entry, get, put, request};
 use crate::support::{Server, after_shell, http_get, ombak, text, wait_until};
 
@@ -65,11 +65,12 @@ fn a_founder_keeps_its_maps_and_a_server_with_other_maps_is_refused() {
     command.env("OMBAK_MAP_PARTITIONS", "3");
     expect_no_member(&mut cluster, 3, command, "the group has 8 partitions");
     let mut command = cluster.command(3);
-    command.env("OMBAK_GROUP_IN_SYNC_MIN", "2");
+    // The new member waits for two of its own leases before it gives up.
+    command.env("OMBAK_GROUP_IN_SYNC_MIN", "2").envs(PRODUCTION_TIMEOUTS.iter().copied());
     expect_no_member(&mut cluster, 3, command, "runs with group_in_sync_min = 0");
 
     cluster.wait_until_whole();
-    cluster.kill(0);
+    cluster.kill_and_expire(0);
     assert_eq!(at_primary(&cluster, "map get m k"), serde_json::json!({"value": "founder", "version": 1}));
     let mut command = cluster.command(0);
     command.env("OMBAK_GROUP_NAME", "tset");
@@ -80,7 +81,7 @@ fn a_founder_keeps_its_maps_and_a_server_with_other_maps_is_refused() {
     drop(server);
     cluster.start(0);
     cluster.wait_until_whole();
-    cluster.kill(0);
+    cluster.kill_and_expire(0);
     let mut server = alone(&cluster, 0);
     server.printed(&["map", "put", "m", "k", "alone"]);
     server.warnings();
@@ -99,13 +100,13 @@ fn a_copy_must_catch_up_a_repaired_member_is_refused_and_a_dump_founds_a_group()
     let version = at_primary(&cluster, "map put m k 2")["version"].as_u64();
     cluster.printed(cluster.wait_until_whole(), &format!("backup --to {}", dump.display())).unwrap();
     (0..2).for_each(|member| cluster.signal(member, "STOP"));
-    (0..2).for_each(|member| cluster.kill(member));
+    (0..2).for_each(|member| cluster.kill_and_expire(member));
     fs::remove_dir_all(cluster.data(1)).and_then(|()| fs::rename(copy, cluster.data(1))).unwrap();
     cluster.start(1);
     assert_eq!(cluster.wait_for_problem(1, "there is no primary")["role"], "learner");
     cluster.start(0);
     cluster.wait_until_whole();
-    cluster.kill(0);
+    cluster.kill_and_expire(0);
     assert_eq!(at_primary(&cluster, "map get m k")["value"], "2");
 
     // A clean stop puts the maps into the tables.
@@ -118,21 +119,21 @@ fn a_copy_must_catch_up_a_repaired_member_is_refused_and_a_dump_founds_a_group()
     let command = cluster.command(0);
     expect_no_member(&mut cluster, 0, command, "contains maps that do not belong to the group");
 
-    cluster.kill(1);
+    cluster.kill_and_expire(1);
     cluster.printed(2, &format!("restore --from {}", dump.display())).unwrap();
     cluster.env.push(("OMBAK_GROUP_NAME".into(), "restored".into()));
     cluster.start(2);
     assert_eq!(at_primary(&cluster, "map get m k")["version"].as_u64(), version);
     cluster.start(3);
     cluster.wait_until_whole();
-    cluster.kill(2);
+    cluster.kill_and_expire(2);
     assert_eq!(at_primary(&cluster, "map get m k")["value"], "2");
 }
 
 #[tokio::test]
 async fn clients_find_the_primary_and_follow_a_handover() {
     // Without a handover, nobody could take over within the test.
-    let mut cluster = Cluster::of(3, &[("OMBAK_GROUP_LEASE_MS", "10m"), ("OMBAK_GROUP_LAG_MS_MAX", "10s")]);
+    let mut cluster = Cluster::of(3, &[]);
     cluster.wait_for(1, "a backup is ready", |status| status["problem"].is_null());
     let term = cluster.status(0)["term"].as_u64().unwrap();
     let refusal = put(&mut connect(cluster.grpc(1)).await, "k", "v", 0).await.unwrap_err();
@@ -221,11 +222,7 @@ async fn only_the_primary_of_the_term_can_send_entries() {
 
 #[test]
 fn a_member_serves_riak_only_if_asked_and_always_health_and_metrics() {
-    let mut cluster = Cluster::new(&[
-        ("OMBAK_GROUP_IN_SYNC_MIN", "2"),
-        ("OMBAK_GROUP_LEASE_MS", "1m"),
-        ("OMBAK_GROUP_LAG_MS_MAX", "10s"),
-    ]);
+    let mut cluster = Cluster::new(&[("OMBAK_GROUP_IN_SYNC_MIN", "2")]);
     cluster.start(0);
     cluster.wait_for_problem(0, "Connection refused");
     assert_eq!(["/livez", "/readyz"].map(|path| http_get(cluster.http(0), path, &[]).0), [200, 503]);
@@ -276,7 +273,7 @@ fn a_group_has_five_members_until_one_is_removed() {
     cluster.kill(5);
     expect_refusal(&cluster, 0, "map group remove x", "has no member x");
     expect_refusal(&cluster, 0, "map group remove e", "e is running: stop it first");
-    cluster.kill(4);
+    cluster.kill_and_expire(4);
     assert_eq!(wait_until("a member is removed", || cluster.printed(0, "map group remove e").ok()), "e is removed\n");
     cluster.start(5);
     let status = cluster.status(cluster.wait_until_whole());
@@ -285,7 +282,8 @@ fn a_group_has_five_members_until_one_is_removed() {
 
 #[test]
 fn a_member_that_cannot_ask_etcd_makes_no_backup() {
-    let cluster = Cluster::of(2, &[]);
+    // Requests to etcd time out after a third of the lease.
+    let cluster = Cluster::of(2, &[("OMBAK_GROUP_LEASE_MS", "15s")]);
     cluster.wait_until_whole();
     let backup = format!("backup --to {}", cluster.dir.path().join("dump").display());
     assert!(cluster.ombak(1, &backup).stderr.is_empty());
@@ -299,11 +297,11 @@ fn a_forced_recovery_says_what_is_lost_and_repeats_no_version() {
     at_primary(&cluster, "map put m k kept");
     cluster.wait_until_whole();
     expect_refusal(&cluster, 1, "map group recover --force", "no recovery is needed");
-    cluster.kill(1);
+    cluster.kill_and_expire(1);
     cluster.wait_until_whole();
     let lost = at_primary(&cluster, "map put m k lost")["version"].as_u64();
     at_primary(&cluster, "map put m new lost");
-    cluster.kill(0);
+    cluster.kill_and_expire(0);
     cluster.start(1);
     cluster.wait_for_problem(1, "there is no primary");
     let backup = cluster.dir.path().join("backup");
@@ -311,7 +309,7 @@ fn a_forced_recovery_says_what_is_lost_and_repeats_no_version() {
         expect_refusal(&cluster, 1, &format!("backup {flag} {}", backup.display()), "not in sync");
         assert!(!backup.exists());
     }
-    cluster.kill(1);
+    cluster.kill_and_expire(1);
     for (member, told) in [(0, "is not running"), (1, "was not in sync when it stopped")] {
         for flag in ["--to", "--checkpoint"] {
             let stopped = cluster.ombak(member, &format!("backup {flag} {}{member}{flag}", backup.display()));
@@ -331,7 +329,7 @@ fn a_forced_recovery_says_what_is_lost_and_repeats_no_version() {
     wait_until("a recovery is made", || cluster.printed(1, "map group recover --force").ok());
     cluster.start(0);
     cluster.wait_until_whole();
-    cluster.kill(1);
+    cluster.kill_and_expire(1);
     assert_eq!(at_primary(&cluster, "map get m k")["value"], "kept");
     assert_eq!(cluster.printed(0, "map keys m").unwrap(), "k\n");
     assert!(at_primary(&cluster, "map put m k next")["version"].as_u64() > lost);
@@ -352,18 +350,21 @@ fn a_forced_recovery_says_what_is_lost_and_repeats_no_version() {
     cluster.wait_for_problem(2, "state is missing from etcd");
     (0..2).for_each(|member| cluster.signal(member, "TERM"));
     (0..2).for_each(|member| assert!(cluster.wait_for_end(member).success()));
+    cluster.wait_for(2, "the new member is alone", |status| status["members"].as_array().unwrap().len() <= 1);
+    // A member that wrongly founded a group would do so after a delay of 1.5 seconds.
     std::thread::sleep(Duration::from_secs(2));
     expect_refusal(&cluster, 2, "map get m k", "not the primary");
     (0..2).for_each(|member| cluster.start(member));
     wait_until("a recovery is made", || cluster.printed(0, "map group recover --force").ok());
     cluster.wait_until_whole();
-    cluster.kill(0);
+    cluster.kill_and_expire(0);
     assert_eq!(at_primary(&cluster, "map get m k")["value"], "next");
 }
 
 #[tokio::test]
 async fn a_primary_whose_disk_is_full_hands_over() {
-    let mut cluster = Cluster::new(&[]);
+    // A member checks its store when it renews its lease, which it does six times per lease.
+    let mut cluster = Cluster::new(&[("OMBAK_GROUP_LEASE_MS", "30s")]);
     cluster.start_etcd(&[]);
     cluster.form(2, |member, command| {
         if member == 0 {
@@ -392,9 +393,9 @@ async fn a_primary_whose_disk_is_full_hands_over() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_primary_whose_disk_stalls_gives_way() {
-    let mut cluster = Cluster::new(&[]);
+    let mut cluster = Cluster::new(&[("OMBAK_GROUP_LEASE_MS", "10s"), ("OMBAK_GROUP_LAG_MS_MAX", "4s")]);
     cluster.start_etcd(&[]);
     cluster.form(2, |member, command| {
         if member == 0 {
@@ -404,11 +405,17 @@ async fn a_primary_whose_disk_stalls_gives_way() {
             *command = after_shell(&format!("exec strace {stall} \"$0\" \"$@\""), command);
         }
     });
-    let (mut client, mut last) = (connect(cluster.grpc(0)).await, 0);
-    while let Ok(Ok(version)) = timeout(Duration::from_secs(5), put(&mut client, "k", "v", last)).await {
-        last = version;
-    }
+    let mut client = connect(cluster.grpc(0)).await;
+    let (acknowledged, last) = tokio::sync::watch::channel(0);
+    tokio::spawn(async move {
+        let mut last = 0;
+        while let Ok(version) = put(&mut client, "k", "v", last).await {
+            last = version;
+            acknowledged.send_replace(version);
+        }
+    });
     cluster.primary_among(&[1]);
+    let last = *last.borrow();
     assert!(last > 0 && get(&mut connect(cluster.grpc(1)).await, "k").await.unwrap().unwrap().1 >= last);
     // The stalled call would keep the process.
     let status = fs::read_to_string(format!("/proc/{}/status", cluster.members[0].as_ref().unwrap().0.id())).unwrap();
@@ -419,7 +426,7 @@ async fn a_primary_whose_disk_stalls_gives_way() {
 #[test]
 fn a_renamed_member_counts_once() {
     let mut cluster = Cluster::of(2, &[("OMBAK_GROUP_IN_SYNC_MIN", "2")]);
-    cluster.kill(1);
+    cluster.kill_and_expire(1);
     fs::rename(cluster.data(1), cluster.data(2)).unwrap();
     cluster.start(2);
     let status = cluster.status(cluster.wait_until_whole());
@@ -470,7 +477,7 @@ fn run_script(flags: &[&str], members: usize) {
 /// etcd's own alerts would fire otherwise.
 #[test]
 fn etcd_counts_no_renewal_as_a_failed_request() {
-    let cluster = Cluster::of(1, &[]);
+    let cluster = Cluster::of(1, PRODUCTION_TIMEOUTS);
     let renewals = |code: &str| {
         let url = format!("http://{}/metrics", cluster.etcd_address());
         let metrics = text(&Command::new("curl").args(["-sS", "--noproxy", "*", &url]).output().unwrap().stdout);
@@ -485,7 +492,7 @@ fn etcd_counts_no_renewal_as_a_failed_request() {
 
 #[test]
 fn a_primary_that_a_full_etcd_holds_up_refuses_requests_and_says_why() {
-    let mut cluster = Cluster::new(&[("OMBAK_GROUP_LEASE_MS", "30000")]);
+    let mut cluster = Cluster::new(&[("OMBAK_GROUP_LAG_MS_MAX", "4s")]);
     cluster.start_etcd(&["--quota-backend-bytes=1000000".to_owned()]);
     cluster.form(2, |_, _| ());
     // A put that would exceed the quota raises the alarm, and takes no space.
@@ -522,7 +529,7 @@ async fn a_value_from_a_time_with_higher_limits_is_replicated() {
 
 #[test]
 fn a_member_renews_its_lease_through_the_grpc_proxy_of_etcd() {
-    let mut cluster = Cluster::new(&[]);
+    let mut cluster = Cluster::new(PRODUCTION_TIMEOUTS);
     cluster.start_etcd(&[]);
     cluster.etcdctl(&["get", "k"]);
     let address = cluster.address(24_000).to_string();

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::cluster::{Cluster, NAMES};
+use crate::cluster::{Cluster, NAMES, PRODUCTION_TIMEOUTS};
 use crate::operations::at_primary;
 use crate::support::wait_until;
 
@@ -46,7 +46,7 @@ fn etcd_is_reached_with_tls_and_a_login_at_the_endpoint_that_answers() {
     std::fs::write(file(&cluster, "wrong"), "wrong").unwrap();
     let files =
         [("PASSWORD", "password"), ("TLS_CA", "ca.pem"), ("TLS_CERTIFICATE", "client.pem"), ("TLS_KEY", "client.key")];
-    cluster.env = files.map(|(key, name)| (format!("OMBAK_GROUP_ETCD_{key}_FILE"), file(&cluster, name))).into();
+    cluster.env.extend(files.map(|(key, name)| (format!("OMBAK_GROUP_ETCD_{key}_FILE"), file(&cluster, name))));
     cluster.env.push(("OMBAK_GROUP_ETCD_USERNAME".into(), "ombak".into()));
     cluster.env.push(("OMBAK_GROUP_ETCD_ENDPOINTS".into(), format!("https://{}", cluster.etcd_address())));
     for (key, name, problem) in
@@ -63,7 +63,8 @@ fn etcd_is_reached_with_tls_and_a_login_at_the_endpoint_that_answers() {
     let silent = std::net::TcpListener::bind(cluster.address(0)).unwrap();
     let both = format!("https://{},https://{}", silent.local_addr().unwrap(), cluster.etcd_address());
     cluster.env.push(("OMBAK_GROUP_ETCD_ENDPOINTS".into(), both));
-    cluster.form(2, |_, _| ());
+    // A member gives up on an endpoint after a third of its lease.
+    cluster.form(2, |_, command| _ = command.envs(PRODUCTION_TIMEOUTS.iter().copied()));
     at_primary(&cluster, "map put m k v");
     cluster.kill(cluster.wait_until_whole());
     assert_eq!(at_primary(&cluster, "map get m k")["value"], "v");
@@ -113,7 +114,7 @@ fn with_security_a_primary_must_show_the_certificate_of_its_name() {
     (0..2).for_each(|member| assert!(cluster.wait_for_end(member).success()));
     cluster.form(3, |member, command| certify(NAMES[member], command));
     at_primary(&cluster, "map put m k v");
-    cluster.kill(cluster.wait_until_whole());
+    cluster.kill_and_expire(cluster.wait_until_whole());
     assert_eq!(at_primary(&cluster, "map get m k")["value"], "v");
 
     // The control socket of a replica gives no rights at the primary.

@@ -9,20 +9,17 @@ use ombak::grpc::generated::atomix::partition::partition_service_client::Partiti
 use serde_json::json;
 use tokio::time::timeout;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, PRODUCTION_TIMEOUTS};
 use crate::grpc_client::{PATIENCE, connect, get, home, listed, put};
 use crate::operations::{at_primary, expect_no_member, expect_refusal};
 use crate::support::{Server, wait_until};
-
-/// No failover comes from a busy machine.
-const CALM: [(&str, &str); 2] = [("OMBAK_GROUP_LEASE_MS", "10m"), ("OMBAK_GROUP_LAG_MS_MAX", "10s")];
 
 fn key_in(partition: u32) -> String {
     (0..).map(|number| format!("k{number}")).find(|key| home(key) == partition).unwrap()
 }
 
 fn lower_group(count: usize) -> Cluster {
-    let mut lower = Cluster::new(&CALM);
+    let mut lower = Cluster::new(&[]);
     lower.share("lower", "1-4");
     lower.start_etcd(&[]);
     lower.form(count, |_, _| ());
@@ -108,12 +105,9 @@ async fn any_member_tells_where_each_partition_is_and_commands_follow() {
 
 #[test]
 fn a_command_that_reads_goes_on_to_the_successor_of_a_primary_that_hangs() {
-    let mut lower = Cluster::new(&[]);
-    lower.share("lower", "1-4");
-    lower.start_etcd(&[]);
-    lower.form(1, |_, _| ());
+    let lower = lower_group(1);
     let (mut upper, key) = (lower.neighbour("upper", "5-8"), key_in(5));
-    upper.form(2, |_, _| ());
+    upper.form(2, |_, command| _ = command.envs(PRODUCTION_TIMEOUTS.iter().copied()));
     wait_until("a put", || lower.printed(0, &format!("map put m {key} v")).ok());
     upper.signal(upper.wait_until_whole(), "STOP");
     let printed = lower.printed(0, &format!("map get m {key}")).unwrap();
@@ -147,7 +141,7 @@ fn a_claim_that_overlaps_or_changes_is_refused_and_leaves_nothing() {
 
 #[tokio::test]
 async fn a_group_is_split_as_the_runbook_says() {
-    let mut whole = Cluster::new(&CALM);
+    let mut whole = Cluster::new(&[]);
     whole.share("whole", "");
     whole.start_etcd(&[]);
     whole.form(1, |_, _| ());

@@ -8,6 +8,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output};
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Condvar, Mutex};
 
 use serde_json::Value as Json;
 use tempfile::TempDir;
@@ -16,6 +17,32 @@ use crate::support::{Env, PATIENCE, ombak, text, wait_until};
 
 pub const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 const ETCD_PORT: u16 = 23790;
+
+/// The default of these tests, so that a busy machine causes no failover. The lease outlasts [`PATIENCE`].
+const LONG_TIMEOUTS: Env = &[("OMBAK_GROUP_LEASE_MS", "10m"), ("OMBAK_GROUP_LAG_MS_MAX", "10s")];
+/// For tests in which a lease must be renewed or expire. They must tolerate a failover at any time.
+pub const PRODUCTION_TIMEOUTS: Env = &[("OMBAK_GROUP_LEASE_MS", "3s"), ("OMBAK_GROUP_LAG_MS_MAX", "2s")];
+
+static BUSY_CORES: Mutex<usize> = Mutex::new(0);
+static CORE_RELEASED: Condvar = Condvar::new();
+
+/// Limits the tests to one per core. A test's thread holds this from its first cluster until the thread ends.
+struct Core;
+
+impl Core {
+    fn acquire() -> Core {
+        let cores = std::thread::available_parallelism().unwrap().get();
+        *CORE_RELEASED.wait_while(BUSY_CORES.lock().unwrap(), |busy| *busy >= cores).unwrap() += 1;
+        Core
+    }
+}
+
+impl Drop for Core {
+    fn drop(&mut self) {
+        *BUSY_CORES.lock().unwrap() -= 1;
+        CORE_RELEASED.notify_one();
+    }
+}
 
 /// It is killed when this is dropped.
 pub struct Process(pub Child);
@@ -54,9 +81,11 @@ impl Cluster {
     /// A cluster in which nothing runs yet.
     pub fn new(env: Env) -> Cluster {
         static COUNT: AtomicU8 = AtomicU8::new(0);
+        thread_local!(static CORE: Core = Core::acquire());
+        CORE.with(|_| ());
         let [.., high, low] = std::process::id().to_be_bytes();
         let host = Ipv4Addr::new(127, high.max(1), low, COUNT.fetch_add(1, Ordering::Relaxed) % 250 + 1);
-        let env = env.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+        let env = LONG_TIMEOUTS.iter().chain(env).map(|(name, value)| (name.to_string(), value.to_string())).collect();
         Cluster {
             members: Default::default(),
             etcd: None,
@@ -196,6 +225,17 @@ impl Cluster {
 
     pub fn kill(&mut self, member: usize) {
         self.members[member] = None;
+    }
+
+    /// Kills a member and revokes its lease, so that the test need not wait for the lease to expire.
+    pub fn kill_and_expire(&mut self, member: usize) {
+        self.kill(member);
+        let group = self.env.iter().rfind(|(name, _)| name == "OMBAK_GROUP_NAME").map_or("test", |(_, group)| group);
+        let key = format!("/ombak/groups/{group}/members/{}", NAMES[member]);
+        let found: Json = serde_json::from_str(&self.etcdctl(&["get", "--write-out=json", &key])).unwrap();
+        if let Some(lease) = found["kvs"][0]["lease"].as_i64() {
+            self.etcdctl(&["lease", "revoke", &format!("{lease:x}")]);
+        }
     }
 
     pub fn signal(&self, member: usize, name: &str) {
