@@ -82,6 +82,7 @@ pub async fn open() -> (CassandraStore, MutexGuard<'static, u32>) {
         turns: 1 << 4,
         // The tests use times near 0 for all writes, so all of them must end before this time.
         write_deadline: Duration::from_secs(600),
+        lease: Duration::from_secs(600),
         ..CassandraOptions::new(u128::from(support::ACTOR.0) << 32)
     };
     (CassandraStore::open(tenant, Arc::new(TestTime(Instant::now())), options).await.unwrap(), turn)

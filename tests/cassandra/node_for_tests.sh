@@ -11,6 +11,8 @@ CASSANDRA_DIR=
 start_cassandra() {
     export OMBAK_STORE=cassandra OMBAK_CASSANDRA_DATACENTER=${OMBAK_CASSANDRA_DATACENTER:-datacenter1}
     export OMBAK_CASSANDRA_REPLICATION=${OMBAK_CASSANDRA_REPLICATION:-"'$OMBAK_CASSANDRA_DATACENTER': 1"}
+    # Each test has several servers, and they share the machine with the node.
+    export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)}
     [ -z "${OMBAK_CASSANDRA_CONTACT_POINTS:-}" ] || return 0
     local scripts
     scripts=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -23,6 +25,11 @@ start_cassandra() {
         printf '%s\n' 'commitlog_sync: group' 'commitlog_sync_group_window: 1ms' >"$CASSANDRA_DIR/more.yaml"
     fi
     cat >>"$CASSANDRA_DIR/more.yaml" <<YAML
+# A single node has no replica to wait for, so only a busy machine could exceed these timeouts.
+read_request_timeout: 60s
+range_request_timeout: 60s
+write_request_timeout: 60s
+request_timeout: 60s
 authenticator: PasswordAuthenticator
 client_encryption_options:
   enabled: true

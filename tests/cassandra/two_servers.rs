@@ -9,17 +9,30 @@ use crate::requests::{allow_siblings, get, put};
 use crate::support::{Server, text, wait_until};
 use crate::v1::Client;
 
+fn settings<'a>(keyspace: &'a str, write_deadline: &'a str) -> [(&'a str, &'a str); 3] {
+    [
+        ("OMBAK_CASSANDRA_KEYSPACE", keyspace),
+        ("OMBAK_CASSANDRA_WRITE_DEADLINE_MS", write_deadline),
+        ("OMBAK_CASSANDRA_LEASE_MS", "10m"),
+    ]
+}
+
 #[test]
 fn two_servers_take_administration_and_large_values_from_both_sides() {
     let keyspace = format!("two_{}", std::process::id());
-    let servers = [(); 2].map(|()| Server::start_with(&[("OMBAK_CASSANDRA_KEYSPACE", &keyspace)]));
+    let servers = [(); 2].map(|()| Server::start_with(&settings(&keyspace, "60s")));
     commands_see_those_of_the_other(&servers);
     properties_are_set_at_once(&servers);
     a_large_value_is_read_while_it_is_overwritten(&servers);
-    each_has_a_whole_search_index(&servers, &keyspace);
 }
 
-fn each_has_a_whole_search_index(servers @ [one, other]: &[Server; 2], keyspace: &str) {
+#[test]
+fn each_server_has_a_whole_search_index() {
+    let keyspace = format!("two_indexes_{}", std::process::id());
+    // An index lags by the write deadline, and this test waits for that several times.
+    let env = settings(&keyspace, "8s");
+    let servers = [(); 2].map(|()| Server::start_with(&env));
+    let [one, other] = &servers;
     write(one, "maps/b", "a", "v");
     create(one, "i");
     attach(other, "maps/b", "i");
@@ -28,8 +41,7 @@ fn each_has_a_whole_search_index(servers @ [one, other]: &[Server; 2], keyspace:
     delete(other, "maps/b", "a");
     servers.iter().for_each(|server| reach(server, "*:*", "b"));
     check_consistent_rounds(&[one, other], 10, 3);
-    let third =
-        Server::start_on(&one.data_dir, &[("OMBAK_CASSANDRA_KEYSPACE", keyspace), ("OMBAK_SEARCH_WAIT_MS", "0")]);
+    let third = Server::start_on(&one.data_dir, &[&env[..], &[("OMBAK_SEARCH_WAIT_MS", "0")]].concat());
     wait_until("it keeps away", || Client::of(&third).text("GET", ALL, "").1.contains("another server keeps"));
     attach(one, "maps/b", "_dont_index_");
     assert_eq!(Client::of(other).text("DELETE", INDEX, "").0, 204);
