@@ -154,15 +154,26 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
     ]
 });
 
-/// The activities of a round. Some rounds have few, which leaves each more of the machine.
-pub fn choose(random: &mut Rng) -> Vec<&'static Activity> {
+/// The rounds of the default run, which include every activity. Large values have a round of their own, because each job
+/// that copies all data would take minutes with them.
+pub fn fixed_rounds() -> Vec<Vec<&'static Activity>> {
+    const LARGE: [&str; 8] =
+        ["bulk", "large-objects", "large-registers", "large-members", "large-sets", "atomix", "crowds", "slow-readers"];
+    let mut rounds = vec![choose(|name| !LARGE.contains(&name))];
+    if SETTINGS.activities.is_none() {
+        rounds.push(choose(|name| LARGE.contains(&name) || name == "kill"));
+    }
+    rounds
+}
+
+/// The activities of a round. Those that the settings name take precedence over `is_wanted`.
+pub fn choose(mut is_wanted: impl FnMut(&str) -> bool) -> Vec<&'static Activity> {
     let named: Option<Vec<_>> = SETTINGS.activities.as_ref().map(|names| names.split(',').collect());
     for name in named.iter().flatten() {
         assert!(*name == "all" || ACTIVITIES.iter().any(|one| one.name == *name), "there is no activity {name}");
     }
-    let share = 0.2 + 0.5 * random.f64();
     let is_chosen = |activity: &&Activity| {
-        let is_drawn = random.f64() < share;
+        let is_drawn = is_wanted(activity.name);
         let is_named = named.as_ref().map(|names| names.contains(&activity.name) || names.contains(&"all"));
         ALWAYS.contains(&activity.name) || is_named.unwrap_or(is_drawn)
     };

@@ -42,12 +42,12 @@ struct Conductor<'a> {
 /// A thread returns the name of its activity or family, and how often it has done its work.
 type Thread<'scope> = (&'static str, ScopedJoinHandle<'scope, Option<u64>>);
 
-/// Returns the first broken promise.
-pub fn play(activities: &[&'static Activity], length: Duration, mut random: Rng) -> Result<(), String> {
+/// Returns the first broken promise. Without a `length`, the round has fixed numbers of operations.
+pub fn play(activities: &[&'static Activity], length: Option<Duration>, mut random: Rng) -> Result<(), String> {
     let (dir, began) = (tempfile::tempdir().unwrap(), Instant::now());
     let (disk_dir, log) = (dir.path().join("disk"), dir.path().join("log"));
     fs::create_dir(&disk_dir).unwrap();
-    let mut round = Round { scratch: dir.path().to_owned(), ..Round::default() };
+    let mut round = Round { is_fixed: length.is_none(), scratch: dir.path().to_owned(), ..Round::default() };
     let (mut jobs, mut ends) = (Vec::new(), Vec::new());
     for activity in activities {
         match &activity.role {
@@ -83,11 +83,19 @@ pub fn play(activities: &[&'static Activity], length: Duration, mut random: Rng)
             let worker = Worker::new(round, ledger, random.fork());
             threads.push(spawn(scope, round, ledger.family.name, || worker.run()));
         }
+        if round.is_fixed {
+            // The jobs need some data to work on.
+            round.guard("server", || conductor.run_phase(Phase::All, None));
+        }
         for (name, job) in jobs {
             let random = random.fork();
+            round.jobs_left.fetch_add(job.fixed_runs().is_some().into(), SeqCst);
             threads.push(spawn(scope, round, name, move || repeat(round, job, random)));
         }
-        round.guard("server", || conductor.lead(began + length, &ends, &mut random));
+        round.guard("server", || match length {
+            Some(length) => conductor.lead(began + length, &ends, &mut random),
+            None => conductor.lead_fixed(&ends, &mut random),
+        });
         round.is_over.store(true, SeqCst);
         conductor.join(threads)
     });
@@ -123,15 +131,60 @@ fn repeat(round: &Round, job: &Job, mut random: Rng) -> u64 {
     let mut count = 0;
     while round.sleep(job.pause_max.mul_f64(random.f64())) {
         count += u64::from(round.attempt_large(|place| (job.run)(round, place, &mut random)).is_some());
+        if round.is_fixed && job.fixed_runs() == Some(count) {
+            round.jobs_left.fetch_sub(1, SeqCst);
+            break;
+        }
     }
     count
 }
 
 impl Conductor<'_> {
-    fn lead(&mut self, end: Instant, ends: &[End], random: &mut Rng) {
+    fn bursting_families(&self) -> Vec<&'static str> {
         let families = self.round.ledgers.iter().map(|ledger| ledger.family);
         let mut names: Vec<_> = families.filter(|one| one.rhythm != Rhythm::Steady).map(|one| one.name).collect();
         names.dedup();
+        names
+    }
+
+    /// Runs each kind of phase and each kind of restart once, and then waits for the jobs.
+    fn lead_fixed(&mut self, ends: &[End], random: &mut Rng) {
+        for end in ends {
+            self.run_phase(Phase::All, Some(*end));
+        }
+        for phase in [Phase::Burst, Phase::Alone] {
+            self.run_phase(phase(random.choice(self.bursting_families()).unwrap()), None);
+        }
+        self.run_phase(Phase::Quiet, None);
+        self.wait_until("the jobs have finished", || self.round.jobs_left.load(SeqCst) == 0);
+    }
+
+    /// Waits until each writer of the phase has made its writes. `end` restarts a server after half of all writes.
+    fn run_phase(&mut self, phase: Phase, end: Option<End>) {
+        let round = self.round;
+        *round.phase.lock().unwrap() = phase;
+        for ledger in round.ledgers.iter().filter(|ledger| round.pause_of(ledger.family).is_some()) {
+            ledger.writes_left.store(ledger.family.writes_per_phase(), SeqCst);
+        }
+        let writes_left = || round.ledgers.iter().map(|ledger| ledger.writes_left.load(SeqCst)).sum::<u64>();
+        let half = writes_left() / 2;
+        self.wait_until("half of the writes are done", || writes_left() <= half);
+        if let Some(end) = end.filter(|_| !round.has_failed()) {
+            self.restart(self.restarts % self.servers.len(), end, true);
+        }
+        self.wait_until("the writes are done", || writes_left() == 0);
+    }
+
+    /// Also returns if the round has failed.
+    fn wait_until(&self, what: &str, condition: impl Fn() -> bool) {
+        let began = Instant::now();
+        while !condition() && self.round.sleep(TICK) {
+            assert!(began.elapsed() < OVERTIME, "timed out waiting until {what}\n{}", program::list_children());
+        }
+    }
+
+    fn lead(&mut self, end: Instant, ends: &[End], random: &mut Rng) {
+        let names = self.bursting_families();
         let mut is_short = false;
         loop {
             let length =

@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 use std::fmt::Debug;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -31,6 +32,13 @@ pub struct Family {
     pub connect: Connect,
 }
 
+impl Family {
+    /// The writes of each writer in one phase of a fixed round. Large values get fewer.
+    pub fn writes_per_phase(&self) -> u64 {
+        ((8 << 20) / self.shape.write_bytes_max()).min(self.keys_max as u64 * 2).clamp(3, 40)
+    }
+}
+
 #[derive(Clone, Copy, PartialEq)]
 pub enum Rhythm {
     /// As fast as it can in its phases, and not at all in the others.
@@ -43,6 +51,8 @@ pub enum Rhythm {
 pub struct Ledger {
     pub family: &'static Family,
     pub bucket: String,
+    /// In a fixed round, the writes that remain in the current phase.
+    pub writes_left: AtomicU64,
     book: Mutex<Book>,
 }
 
@@ -74,7 +84,12 @@ pub struct Window {
 
 impl Ledger {
     pub fn new(family: &'static Family, number: usize) -> Self {
-        Self { family, bucket: format!("{}-{number}", family.name), book: Mutex::default() }
+        Self {
+            family,
+            bucket: format!("{}-{number}", family.name),
+            writes_left: AtomicU64::new(0),
+            book: Mutex::default(),
+        }
     }
 
     fn book(&self) -> MutexGuard<'_, Book> {

@@ -1,6 +1,6 @@
-//! The test of the whole program. It plays rounds until its time is over. In each, a seed picks some
-//! [activities](activities), which run at once under a cap on memory: against one server, or against two over Cassandra,
-//! between which all clients hop. Whatever runs, these hold:
+//! The test of the whole program. In each round, some [activities](activities) run at once under a cap on memory:
+//! against one server, or against two over Cassandra, between which all clients hop. The default rounds are fixed. With
+//! a time limit, a seed picks the activities of each round. Whatever runs, these hold:
 //!
 //! - Every answer and every finished copy agrees with the model ([`ledger`]).
 //! - Requests are answered, unless the server is ending or its disk is full ([`round`]).
@@ -41,6 +41,7 @@ use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 
+use self::activities::Activity;
 use self::settings::{SETTINGS, scaled};
 
 #[test]
@@ -53,25 +54,34 @@ fn the_promises_hold_whatever_runs() {
     if SETTINGS.python.is_none() {
         println!("skipped: Riak's client for Python, since OMBAK_WHOLE_PYTHON is not set");
     }
+    let Some(duration) = SETTINGS.duration else {
+        for chosen in activities::fixed_rounds() {
+            play(SETTINGS.seed, &chosen, None, Rng::with_seed(SETTINGS.seed));
+        }
+        return;
+    };
     let seconds = scaled(15..30, 30..300);
-    let end = SETTINGS.duration.map(|duration| Instant::now() + duration);
+    let end = Instant::now() + duration;
     for seed in SETTINGS.seed.. {
         let mut random = Rng::with_seed(seed);
-        let length = Duration::from_secs(random.u64(seconds.clone()));
-        let left = || end.map(|end| end.saturating_duration_since(Instant::now()));
-        let chosen = activities::choose(&mut random);
-        let names = chosen.iter().map(|activity| activity.name).collect::<Vec<_>>().join(",");
-        let length = left().map_or(length, |left| left.min(length));
-        println!("seed {seed}, {} s: {names}", length.as_secs());
-        if let Err(why) = conductor::play(&chosen, length, random) {
-            panic!(
-                "{why}\nseed: {seed}\nactivities: {names}\nto repeat it: {}",
-                SETTINGS.command_for(seed, "promises")
-            );
-        }
-        if left().is_none_or(|left| left.as_secs() < seconds.start) {
+        let left = || end.saturating_duration_since(Instant::now());
+        let length = Duration::from_secs(random.u64(seconds.clone())).min(left());
+        // Some rounds have few activities, which leaves each more of the machine.
+        let share = 0.2 + 0.5 * random.f64();
+        let chosen = activities::choose(|_| random.f64() < share);
+        play(seed, &chosen, Some(length), random);
+        if left().as_secs() < seconds.start {
             break;
         }
+    }
+}
+
+fn play(seed: u64, chosen: &[&'static Activity], length: Option<Duration>, random: Rng) {
+    let names = chosen.iter().map(|activity| activity.name).collect::<Vec<_>>().join(",");
+    println!("seed {seed}: {names}");
+    if let Err(why) = conductor::play(chosen, length, random) {
+        let seconds = length.map(|length| format!("OMBAK_WHOLE_SECONDS={} ", length.as_secs())).unwrap_or_default();
+        panic!("{why}\nactivities: {names}\nto repeat it: {seconds}{}", SETTINGS.command_for(seed, "promises"));
     }
 }
 
@@ -93,6 +103,6 @@ fn a_search_index_that_skips_entries_is_found() {
 fn expect_found(fault: &str, activity: &str) {
     let mut round = std::process::Command::new(std::env::current_exe().unwrap());
     round.args(["--nocapture", "promises"]).env("PLANTED_FAULT", fault).env("OMBAK_WHOLE_ACTIVITIES", activity);
-    let told = support::text(&round.env("OMBAK_WHOLE_SECONDS", "15").output().unwrap().stderr);
+    let told = support::text(&round.env_remove("OMBAK_WHOLE_SECONDS").output().unwrap().stderr);
     assert!(told.lines().any(|line| line.starts_with(&format!("{activity}: ")) && line.contains(" differs")), "{told}");
 }

@@ -62,6 +62,10 @@ impl Drop for Spell<'_> {
 
 #[derive(Default)]
 pub struct Round {
+    /// Whether the round consists of fixed numbers of operations, instead of running for some time.
+    pub is_fixed: bool,
+    /// In a fixed round, the jobs that have not finished their runs.
+    pub jobs_left: AtomicU64,
     pub ledgers: Vec<Ledger>,
     pub doors: Vec<&'static Door>,
     /// A directory for copies, which is not on the server's disk.

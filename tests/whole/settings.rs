@@ -4,12 +4,12 @@ use std::env;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use crate::support::cluster_env;
+use crate::support::{cluster_env, seed};
 
 const PREFIX: &str = "OMBAK_WHOLE_";
 
 pub struct Settings {
-    /// `SECONDS`: the time for all rounds. Without it there is one round.
+    /// `SECONDS`: the time for random rounds. Without it, the tests run fixed rounds, which count operations.
     pub duration: Option<Duration>,
     /// `FAILOVERS`: the failover test continues until it has made this many failovers.
     pub failovers: u64,
@@ -38,7 +38,7 @@ pub static SETTINGS: LazyLock<Settings> = LazyLock::new(|| {
         duration: number("SECONDS").map(Duration::from_secs),
         failovers: number("FAILOVERS").unwrap_or(0),
         is_short: number("SHORT").is_some_and(|number| number != 0),
-        seed: number("SEED").unwrap_or_else(|| fastrand::u32(..).into()),
+        seed: number("SEED").unwrap_or_else(seed),
         activities: text("ACTIVITIES"),
         cap_bytes: number("CAP_BYTES").unwrap_or(1 << 30),
         memory_bytes: number("MEMORY_BYTES").unwrap_or(0),

@@ -1,13 +1,14 @@
 //! A worker writes the keys of its ledger, and compares what it reads with the model.
 
 use std::collections::{HashMap, HashSet, VecDeque};
+use std::sync::atomic::Ordering::SeqCst;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 
 use crate::clients::{self, Client, Connect, Outcome};
-use crate::ledger::Ledger;
+use crate::ledger::{Ledger, Rhythm};
 use crate::model::{Key, Shape, Value};
 use crate::program::Place;
 use crate::round::{Round, TICK};
@@ -46,10 +47,16 @@ impl<'a> Worker<'a> {
                 self.read(id);
                 continue;
             }
-            let pause = self.round.pause_of(self.ledger.family).or((writes == 0).then_some(TICK));
+            let is_counted = self.ledger.writes_left.load(SeqCst) > 0;
+            let mut pause = self.round.pause_of(self.ledger.family).or((writes == 0).then_some(TICK));
+            if self.round.is_fixed && !is_counted {
+                // Steady writers continue slowly, so that every job runs beside some writes.
+                pause = pause.filter(|_| self.ledger.family.rhythm != Rhythm::Bursts).and(Some(5 * TICK));
+            }
             if pause.is_some() {
                 self.write();
                 writes += 1;
+                self.ledger.writes_left.fetch_sub(is_counted.into(), SeqCst);
             }
             if Instant::now() >= next_read
                 && let Some(id) = self.choose().filter(|_| pause != Some(Duration::ZERO) || self.random.u8(..4) == 0)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 use std::{fs, thread};
 
-use super::load::{Acknowledged, Load};
+use super::load::{Acknowledged, Load, PAUSE_AFTER_SUCCESS};
 use super::node::{Archive, Node, Program, Report};
 use crate::conductor::End;
 use crate::support::{Env, wait_until};
@@ -100,6 +100,16 @@ impl Cluster {
 
     pub fn accepts_write(&self, index: usize) -> bool {
         self.load.write(index, self.nodes[index].place())
+    }
+
+    /// Sends writes at the pace of a client. If the clients are paused or the primary is down, only the pauses remain.
+    pub fn write_to_primary(&self, count: u64) {
+        for _ in 0..count {
+            if self.load.is_active() && self.primary().is_running() {
+                self.accepts_write(self.primary);
+            }
+            thread::sleep(PAUSE_AFTER_SUCCESS);
+        }
     }
 
     /// Does nothing if the server is running.

@@ -1,8 +1,8 @@
 //! The events that a schedule combines. An event does nothing if it is impossible in the cluster's current state.
 
+use std::fs;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
-use std::{fs, thread};
 
 use fastrand::Rng;
 
@@ -13,7 +13,7 @@ use crate::clients::json;
 use crate::clients::pbc::Pbc;
 use crate::conductor::End;
 use crate::requests::{delete, put};
-use crate::support::{http_get, wait_until};
+use crate::support::{PATIENCE, http_get, wait_until};
 
 /// An event with its relative frequency.
 type Event = (usize, fn(&mut Cluster, &mut Rng));
@@ -45,7 +45,7 @@ pub fn run_episode(cluster: &mut Cluster, random: &mut Rng) {
     tables.extend(random.bool().then_some(FAULTS));
     for table in tables {
         let events: Vec<_> = table.iter().flat_map(|&(weight, event)| vec![event; weight]).collect();
-        thread::sleep(Duration::from_millis(random.u64(..700)));
+        cluster.write_to_primary(random.u64(..14));
         random.choice(events).unwrap()(cluster, &mut random.fork());
         let episode = &mut cluster.episode;
         episode.may_have_gap |= cluster.nodes.iter().any(|node| node.is_disk_full() && node.link.was_faulty());
@@ -55,7 +55,7 @@ pub fn run_episode(cluster: &mut Cluster, random: &mut Rng) {
             break;
         }
     }
-    thread::sleep(Duration::from_millis(random.u64(..1500)));
+    cluster.write_to_primary(random.u64(..30));
 }
 
 /// Chooses the primary half of the time.
@@ -123,7 +123,7 @@ fn overflow_backlog(cluster: &mut Cluster, random: &mut Rng) {
     }
     trace("overflow the primary's backlog");
     cluster.episode.may_have_gap = true;
-    cluster.primary().link.inject(Fault::Unavailable, Duration::from_secs(3));
+    cluster.primary().link.inject(Fault::Unavailable, PATIENCE);
     let mut client = Pbc::open(cluster.primary().place()).unwrap();
     let large: String = (0..BACKLOG_BYTES_MAX / 4).map(|_| random.alphanumeric()).collect();
     for key in (0..6).map(|number| format!("overflow-{number}")) {
@@ -132,6 +132,8 @@ fn overflow_backlog(cluster: &mut Cluster, random: &mut Rng) {
             client.call(&request).expect("an archive outage does not block writes");
         }
     }
+    // The outage continues into the next event.
+    cluster.primary().link.inject(Fault::Unavailable, Duration::from_secs(2));
 }
 
 fn idle(cluster: &mut Cluster, _: &mut Rng) {

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use super::writes;
 use crate::program::Place;
 
-const PAUSE_AFTER_SUCCESS: Duration = Duration::from_millis(25);
+pub const PAUSE_AFTER_SUCCESS: Duration = Duration::from_millis(25);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Copy)]
@@ -38,11 +38,15 @@ impl Load {
             loop {
                 let in_flight = load.in_flight.read().unwrap();
                 let Some(place) = place.upgrade() else { return };
-                let has_failed = load.is_active.load(SeqCst) && !load.write(node, &place);
+                let has_failed = load.is_active() && !load.write(node, &place);
                 drop((in_flight, place));
                 thread::sleep(if has_failed { PAUSE_AFTER_FAILURE } else { PAUSE_AFTER_SUCCESS });
             }
         });
+    }
+
+    pub fn is_active(&self) -> bool {
+        self.is_active.load(SeqCst)
     }
 
     pub fn resume(&self) {

@@ -107,11 +107,13 @@ pub fn mirror(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
         [("maps", bucket), (TIMED, bucket), ("maps", &ledger.bucket)].map(|(of, name)| Mirror::new(round, of, name));
     mirrors.iter_mut().for_each(|mirror| mirror.catch_up(random));
     let mut is_last = false;
+    let mut passes = 0;
     while !is_last {
         mirrors
             .iter_mut()
             .for_each(|mirror| mirror.follow_during(|| (0..20).for_each(|_| write(round, bucket, random))));
-        is_last = round.is_over();
+        passes += 1;
+        is_last = round.is_over() && passes >= super::PASSES_MIN;
         let mut window = ledger.open();
         // Over Cassandra, a change shows after the write deadline and the skew.
         thread::sleep(if SETTINGS.is_shared {

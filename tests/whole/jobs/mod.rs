@@ -1,4 +1,4 @@
-//! What runs beside the writers. A job is repeated until the round is over, and checks its own results.
+//! What runs beside the writers. A job runs repeatedly, and checks its own results.
 
 pub mod administration;
 pub mod batches;
@@ -31,9 +31,19 @@ use crate::round::Round;
 pub struct Job {
     /// A wrong result is a panic. A failed request is an error, which [`Round::attempt_large`] judges.
     pub run: fn(&Round, &Place, &mut Rng) -> Outcome,
-    /// The longest pause before a run.
+    /// The longest pause before a run. Zero marks a job whose single run lasts until the round is over.
     pub pause_max: Duration,
 }
+
+impl Job {
+    /// The successful runs that a fixed round waits for. Expensive jobs have long pauses, and get fewer runs.
+    pub fn fixed_runs(&self) -> Option<u64> {
+        3000_u64.checked_div(self.pause_max.as_millis() as u64).map(|runs| runs.clamp(1, 3))
+    }
+}
+
+/// A job that lasts for the whole round compares its results at least this often, however slow the machine is.
+const PASSES_MIN: usize = 3;
 
 /// Asks until a server answers.
 fn insist<T>(round: &Round, mut ask: impl FnMut(&Place) -> Outcome<T>) -> T {

@@ -62,6 +62,7 @@ pub fn search(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
         call(round, "PUT", &format!("/types/{name}/props"), json!({ "props": { "search_index": "all" } }));
     }
     let (mut model, mut is_last) = (BTreeMap::new(), false);
+    let mut passes = 0;
     while !is_last {
         for _ in 0..30 {
             let (key, value) = (random.u32(..KEYS), json!(random.u64(..).to_string()));
@@ -82,7 +83,8 @@ pub fn search(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
             }
         }
         check_incomplete_map(round, random.u64(..));
-        is_last = round.is_over();
+        passes += 1;
+        is_last = round.is_over() && passes >= super::PASSES_MIN;
         let (mut window, began) = (ledger.open(), Instant::now());
         let (found, visits) = insist(round, |place| {
             // A complete index that gets a new key has all earlier writes.

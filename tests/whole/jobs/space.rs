@@ -27,7 +27,7 @@ pub fn compact(round: &Round, place: &Place, _: &mut Rng) -> Outcome {
 
 /// Takes all room for a while. Afterwards the server must take writes again by itself.
 pub fn fill_disk(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
-    let Ok(disk) = round.disk.try_lock() else { return Ok(()) };
+    let disk = round.disk.lock().unwrap();
     let _spell = round.full_disk.begin();
     let ballast = disk.as_ref().unwrap().fill(MIB as u64, random.u64(1..64) * MIB as u64);
     let (end, takes_all) =
@@ -57,7 +57,7 @@ pub fn fill_disk(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
 /// Leaves room for the log and the flushes, and gives back all that these take. So only a merge can fill the disk, and
 /// nothing excuses a refused write.
 pub fn tighten_disk(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
-    let Ok(disk) = round.disk.try_lock() else { return Ok(()) };
+    let disk = round.disk.lock().unwrap();
     let taken = |metrics: &Metrics| {
         metrics.get("ombak_store_flushed_bytes_total") as u64 + files_bytes(&place.data_dir.join("log"))
     };
