@@ -71,6 +71,7 @@ cargo_test() {
     tests/support/cargo_test.sh "$@" --show-output
 }
 
+# If the seconds are empty, this runs the fixed rounds.
 whole() { # seconds [filter]
     # shellcheck source=tests/suites/clients/python_env.sh
     . tests/suites/clients/python_env.sh
@@ -122,9 +123,10 @@ case $1 in
         OMBAK_SEEDS=0..2000 cargo_test --lib group::simulation::nothing_acknowledged ;;
     # tests/long.sh runs it for two hours.
     whole-long) whole 180 --skip failover:: --skip datacenters:: ;;
-    whole) whole 30 --skip failover:: --skip datacenters:: ;;
-    # The last episode runs to its end, so this takes about 40 s. tests/long.sh has the upgrade from earlier releases.
-    failover) OMBAK_WHOLE_SECONDS=${OMBAK_WHOLE_SECONDS:-30} cargo_test --test whole -- failover::{random_schedules,failover_and_failback,merges_after} ;;
+    whole) whole '' --skip failover:: --skip datacenters:: ;;
+    # This seed's schedule has a planned, an unplanned and a concurrent promotion, a restore, a moved and a lost directory,
+    # a full disk, an archive outage and a merge. tests/long.sh has the upgrade from earlier releases.
+    failover) OMBAK_TEST_SEED=${OMBAK_TEST_SEED:-2914} cargo_test --test whole -- failover::{random_schedules,failover_and_failback,merges_after} ;;
     failovers) OMBAK_WHOLE_FAILOVERS=${OMBAK_WHOLE_FAILOVERS:-30} cargo_test --test whole -- failover::{random_schedules,a_restore_that_misses,a_mistaken,failovers_,merges_after} ;;
     failover-minio)
         install_from_conda minio minio-server
@@ -198,10 +200,9 @@ case $1 in
     python-javascript) CLIENTS_ALL=1 OMBAK_MAPREDUCE_JAVASCRIPT=true client_suite python_suite.sh test_mapreduce ;;
     node-*) client_suite node.sh "${1#node-}" ;;
     # The step `cassandra-servers` includes these tests.
-    cassandra-contract) cargo_test --test cassandra -- --test-threads 8 contract:: two_servers:: ;;
+    cassandra-contract) cargo_test --test cassandra -- contract:: two_servers:: ;;
     cassandra-servers)
-        # These tests often wait for deadlines.
-        cargo_test --test cassandra -- --test-threads 8 --skip releases::a_released_standby --skip releases::released_datacenters
+        cargo_test --test cassandra -- --skip releases::a_released_standby --skip releases::released_datacenters
         cargo_test --test server -- migration::any_store::passes::{a_pass_replaces,large_objects} ;;
     # tests/long.sh has the large values and the copies too.
     cassandra-whole)

@@ -4,9 +4,9 @@
 #   mixed      kill -9 at random times, under all kinds of requests, 200 rounds  (OMBAK_CRASH_MIXED_ROUNDS, OMBAK_CRASH_SEED)
 #   starts     kill -9 during a first start, a migration and a replay of the log, 50 rounds of each
 #              (OMBAK_CRASH_FIRST_START_ROUNDS, OMBAK_CRASH_TAKE_OVER_ROUNDS, OMBAK_CRASH_REPLAY_ROUNDS)
-#   set        kill -9 under 64 connections that add members to one set, 10 rounds of 30 s
-#   grpc       kill -9 under 8 writers, 4 incrementers and 2 readers of maps, with a standby, 10 rounds of 30 s
-#              (of both: OMBAK_CRASH_ROUNDS, OMBAK_CRASH_SECONDS)
+#   set        kill -9 under 64 connections that add members to one set, 10 rounds of 500,000 responses
+#   grpc       kill -9 under 8 writers, 4 incrementers and 2 readers of maps, with a standby, 10 rounds of 500,000 responses
+#              (of both: OMBAK_CRASH_ROUNDS, OMBAK_CRASH_RESPONSES)
 #   whole      the test of the whole program: an hour with the default memory under a cap of 4 GiB, and an hour with 256 MB under 1 GiB.
 #              With OMBAK_WHOLE_MEMORY_BYTES, there is only that run. It needs Python 2.7 or 3.6 (OMBAK_WHOLE_SECONDS, OMBAK_WHOLE_SEED,
 #              OMBAK_WHOLE_CAP_BYTES)
@@ -48,12 +48,14 @@ parts=(readme power mixed starts set grpc group etcd whole failovers shared hopp
     datacenters_upgrade dump s3 import fuzz openapi releases install release package image static)
 declare -A release_commits=([0.2.0]=2921598 [0.3.0]=d6016788 [0.4.0]=667f1b13 [0.5.0]=6ed3a9f8)
 
+export OMBAK_TEST_SEED=${OMBAK_TEST_SEED:-$((RANDOM << 15 | RANDOM))}
+export PROPTEST_RNG_SEED=$OMBAK_TEST_SEED
 export OMBAK_POWER_POINTS=${OMBAK_POWER_POINTS:-2000}
 export OMBAK_CRASH_MIXED_ROUNDS=${OMBAK_CRASH_MIXED_ROUNDS:-200}
 export OMBAK_CRASH_FIRST_START_ROUNDS=${OMBAK_CRASH_FIRST_START_ROUNDS:-50}
 export OMBAK_CRASH_TAKE_OVER_ROUNDS=${OMBAK_CRASH_TAKE_OVER_ROUNDS:-50}
 export OMBAK_CRASH_REPLAY_ROUNDS=${OMBAK_CRASH_REPLAY_ROUNDS:-50}
-export OMBAK_CRASH_ROUNDS=${OMBAK_CRASH_ROUNDS:-10} OMBAK_CRASH_SECONDS=${OMBAK_CRASH_SECONDS:-30}
+export OMBAK_CRASH_ROUNDS=${OMBAK_CRASH_ROUNDS:-10} OMBAK_CRASH_RESPONSES=${OMBAK_CRASH_RESPONSES:-500000}
 
 run() { # binary filter...
     local binary=$1; shift
@@ -68,9 +70,9 @@ grpc() { run server --exact grpc::crash::the_invariants_hold_over_crashes_and_a_
 group() {
     # Only a debug build has the planted faults.
     local faults=(tests/support/cargo_test.sh --test group -- --nocapture faults::)
-    OMBAK_GROUP_ROUNDS=${OMBAK_GROUP_ROUNDS:-10} "${faults[@]}" --test-threads 6 --skip upgraded
+    OMBAK_GROUP_ROUNDS=${OMBAK_GROUP_ROUNDS:-10} "${faults[@]}" --skip upgraded
     OMBAK_GROUP_ROUNDS=${OMBAK_GROUP_ROUNDS:-10} with_each_release tests/support/cargo_test.sh --test group -- --nocapture upgraded
-    OMBAK_GROUP_ROUNDS=${OMBAK_GROUP_ROUNDS:-10} OMBAK_GROUP_SHARED=1 "${faults[@]}" --test-threads 3 --skip _found --skip upgraded
+    OMBAK_GROUP_ROUNDS=${OMBAK_GROUP_ROUNDS:-10} OMBAK_GROUP_SHARED=1 "${faults[@]}" --skip _found --skip upgraded
     OMBAK_SEEDS=${OMBAK_SEEDS:-0..100000} tests/support/cargo_test.sh --release --lib -- --nocapture group::simulation::nothing
 }
 etcd() {
@@ -87,7 +89,7 @@ etcd() {
             CGO_ENABLED=0 "$go" build -o bin/etcd go.etcd.io/etcd/server/v3
             bin/etcd --version
         )
-        PATH=$PWD/target/etcd-$version/bin:$PATH tests/support/cargo_test.sh --test group -- --test-threads 6 --skip upgraded
+        PATH=$PWD/target/etcd-$version/bin:$PATH tests/support/cargo_test.sh --test group -- --skip upgraded
     done
 }
 whole() {
@@ -215,7 +217,7 @@ for part in "$@"; do
 done
 [ $# -gt 0 ] || set -- "${parts[@]}"
 for part in "$@"; do
-    echo "== $part"
+    echo "== $part with OMBAK_TEST_SEED=$OMBAK_TEST_SEED"
     case $part in
         set) set_of_members ;;
         *) "$part" ;;
