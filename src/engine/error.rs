@@ -111,7 +111,7 @@ impl From<InvalidDeadline> for EngineError {
             InvalidDeadline::Duration => DeadlineMistake::Duration,
             InvalidDeadline::Other => DeadlineMistake::Other,
         };
-        Self::Store(Cause::InvalidDeadline(mistake).error())
+        Self::Store(Cause::InvalidDeadline { mistake }.error())
     }
 }
 

@@ -23,7 +23,7 @@ use crate::domain::precondition::Unmet;
 use crate::engine::{EngineError, FeedError, InspectError, WatchError};
 use crate::search::{IndexError, SearchError};
 use crate::security::NoAccess;
-use crate::support::receipt::{Cause, StoreError};
+use crate::support::receipt::{ErrorClass, StoreError};
 use crate::support::telemetry::request::Severity;
 use crate::support::telemetry::task::Panicked;
 
@@ -149,14 +149,6 @@ impl Problem {
             | EngineError::KeyTooLarge { .. }
             | EngineError::BucketTooLarge { .. }
             | EngineError::Object(ObjectError::TooLarge(_)) => Code::OVER_LIMIT,
-            EngineError::Store(error) if Cause::of(error) == Some(Cause::KeyReused) => Code::KEY_REUSED,
-            EngineError::Store(error)
-                if matches!(Cause::of(error), Some(Cause::KeyInDoubt | Cause::IncompleteContext)) =>
-            {
-                Code::CONFLICT
-            }
-            EngineError::Store(error) if matches!(Cause::of(error), Some(Cause::InvalidDeadline(_))) => Code::INVALID,
-            EngineError::Store(error) if error.is_over_limit() => Code::OVER_LIMIT,
             EngineError::Update(UpdateError::CounterOverflow)
             | EngineError::Object(_)
             | EngineError::Quorum(_)
@@ -165,8 +157,15 @@ impl Problem {
             | EngineError::MustAllowMult => Code::CONFLICT,
             EngineError::NoDataType | EngineError::DataTypeMismatch { .. } => Code::WRONG_TYPE,
             EngineError::Context(_) | EngineError::TooManyActors(_) | EngineError::Props(_) => Code::INVALID,
-            EngineError::Store(error) if !error.is_certain() => Code::UNCERTAIN,
-            EngineError::Timeout | EngineError::Store(_) => Code::UNAVAILABLE,
+            EngineError::Store(error) => match error.class() {
+                ErrorClass::Invalid => Code::INVALID,
+                ErrorClass::KeyReused => Code::KEY_REUSED,
+                ErrorClass::Conflict => Code::CONFLICT,
+                ErrorClass::OverLimit => Code::OVER_LIMIT,
+                ErrorClass::Unavailable => Code::UNAVAILABLE,
+                ErrorClass::Uncertain => Code::UNCERTAIN,
+            },
+            EngineError::Timeout => Code::UNAVAILABLE,
             EngineError::LaterRelease { .. } | EngineError::Random(_) => Code::FAULT,
         };
         worded(code, &error.with_setting())

@@ -23,7 +23,7 @@ pub(crate) fn riak_text(error: &StoreError) -> Option<String> {
         StoreError::TooLarge { size_bytes_max } => format!("{{too_large,{size_bytes_max}}}"),
         _ => {
             let Cause::Shortfall { quorum, wanted, had } = Cause::of(error)? else { return None };
-            format!("{{{}_val_unsatisfied,{wanted},{had}}}", quorum.text())
+            format!("{{{quorum}_val_unsatisfied,{wanted},{had}}}")
         }
     })
 }

@@ -3,181 +3,158 @@
 //! Programs may match all its variants, so it gets no new ones. A cause travels as a `StoreError::Failed` whose reason
 //! has a fixed form. Only this file knows these forms.
 
+use std::fmt::{self, Display};
+use std::str::FromStr;
+
 use crate::support::telemetry::request::Severity;
 
-/// Why a request has failed, although nothing is wrong with the store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cause {
-    /// Too few primaries were there, or too few replicas have succeeded because others have failed.
-    Shortfall { quorum: QuorumName, wanted: u32, had: u32 },
-    /// A write adds a name of more than so many bytes, and such names have used up their memory.
-    LongNames { bytes_max: usize },
-    /// Other answers have held the memory that a read needs for too long.
-    NoMemory,
-    /// The server follows an archive.
-    Standby,
-    /// A standby of the server's archive was promoted.
-    Replaced,
-    /// The idempotency key of a write was used for another one.
-    KeyReused,
-    /// It was used during the backup from which the store was restored.
-    KeyInDoubt,
-    /// The store has as many idempotency keys as it may.
-    TooManyKeys,
-    /// The request needs a quorum of every datacenter.
-    DatacenterUnreachable,
-    /// A conditional write could not claim its object in time, or used its claim to resolve an earlier write.
-    NotClaimed,
-    /// A stored map is too large to be compared with its replacement.
-    MapTooLarge,
-    /// A context does not identify all cells that its client was shown, so a remove would miss some.
-    IncompleteContext,
-    /// The outcome of a change to users or grants is unknown.
-    ChangeInDoubt,
-    /// A write has an invalid value in the field that `expire_at_field` names.
-    InvalidDeadline(DeadlineMistake),
-}
-
-/// What an invalid deadline looks like.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DeadlineMistake {
-    Milliseconds,
-    Duration,
-    Other,
-}
-
-impl DeadlineMistake {
-    pub(super) const ALL: [Self; 3] = [Self::Milliseconds, Self::Duration, Self::Other];
-
-    fn text(self) -> &'static str {
-        match self {
-            Self::Milliseconds => "looks like milliseconds",
-            Self::Duration => "looks like a duration",
-            Self::Other => "is not a valid time",
+/// Generates [`Cause`], its text and the parser of that text from one table. A text alternates between literals and
+/// fields, and starts and ends with a literal.
+macro_rules! causes {
+    ($(
+        $(#[$doc:meta])*
+        $name:ident $({ $($field:ident: $type:ty),* })? => $class:expr, $severity:ident,
+        $start:literal $($shown:ident $after:literal)*;
+    )*) => {
+        /// Why a request has failed, although nothing is wrong with the store.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(crate) enum Cause {
+            $($(#[$doc])* $name $({ $($field: $type),* })?,)*
         }
-    }
-}
 
-/// The quorums of Riak's requests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum QuorumName {
-    R,
-    Pr,
-    W,
-    Dw,
-    Pw,
-}
-
-impl QuorumName {
-    pub(super) const ALL: [Self; 5] = [Self::R, Self::Pr, Self::W, Self::Dw, Self::Pw];
-
-    pub(crate) fn text(self) -> &'static str {
-        match self {
-            Self::R => "r",
-            Self::Pr => "pr",
-            Self::W => "w",
-            Self::Dw => "dw",
-            Self::Pw => "pw",
-        }
-    }
-}
-
-const SHORTFALL: [&str; 2] = [" is not met, replicas: ", " of "];
-const LONG_NAMES: [&str; 2] = [
-    "nothing was written, because keys, field names, members and index terms of more than ",
-    " bytes have used up their memory: delete some, or raise store_memory_bytes_max",
-];
-const NO_MEMORY: &str =
-    "other large answers hold all memory for answers: read it again later, or raise buffered_bytes_max";
-const STANDBY: &str = "this server is a standby, and takes no writes until `ombak promote`";
-const REPLACED: &str = "this server takes no writes, because its standby was promoted";
-const KEY_REUSED: &str = "this idempotency key was used for another request to this object";
-const KEY_IN_DOUBT: &str =
-    "this idempotency key was used during the backup that was restored, which may lack its write: read the object";
-const TOO_MANY_KEYS: &str =
-    "nothing was written, because there are too many idempotency keys: try again later, or raise idempotency_keys_max";
-const DATACENTER_UNREACHABLE: &str =
-    "nothing was written, because this request needs every datacenter and one is unreachable";
-const NOT_CLAIMED: &str =
-    "nothing was written, because the object could not be locked for this conditional write in time: try again";
-const MAP_TOO_LARGE: &str = "nothing was written, because the stored map is too large to be replaced: change it \
-    with updates, or delete it first";
-
-const INVALID_DEADLINE: [&str; 2] = [
-    "nothing was written, because the deadline in the bucket's expire_at_field ",
-    ": send Unix seconds, or an RFC 3339 time with an offset, such as 2030-01-31T12:00:00Z",
-];
-const INCOMPLETE_CONTEXT: &str = "nothing was written, because the context is from a datacenter that had not caught up \
-    with this object, and does not identify all the data to remove: read again later, or send no context";
-const CHANGE_IN_DOUBT: &str = "the change may or may not have been applied, because the database did not respond in \
-    time: check the current settings before you repeat it";
-
-impl Cause {
-    pub(super) fn decode(reason: &str) -> Option<Self> {
-        match reason {
-            NO_MEMORY => return Some(Self::NoMemory),
-            STANDBY => return Some(Self::Standby),
-            REPLACED => return Some(Self::Replaced),
-            KEY_REUSED => return Some(Self::KeyReused),
-            KEY_IN_DOUBT => return Some(Self::KeyInDoubt),
-            TOO_MANY_KEYS => return Some(Self::TooManyKeys),
-            DATACENTER_UNREACHABLE => return Some(Self::DatacenterUnreachable),
-            NOT_CLAIMED => return Some(Self::NotClaimed),
-            MAP_TOO_LARGE => return Some(Self::MapTooLarge),
-            INCOMPLETE_CONTEXT => return Some(Self::IncompleteContext),
-            CHANGE_IN_DOUBT => return Some(Self::ChangeInDoubt),
-            _ => {}
-        }
-        if let Some(rest) = reason.strip_prefix(LONG_NAMES[0]) {
-            return Some(Self::LongNames { bytes_max: rest.strip_suffix(LONG_NAMES[1])?.parse().ok()? });
-        }
-        if let Some(rest) = reason.strip_prefix(INVALID_DEADLINE[0]) {
-            let text = rest.strip_suffix(INVALID_DEADLINE[1])?;
-            return DeadlineMistake::ALL.into_iter().find(|it| it.text() == text).map(Self::InvalidDeadline);
-        }
-        let (name, counts) = reason.split_once(SHORTFALL[0])?;
-        let quorum = QuorumName::ALL.into_iter().find(|quorum| quorum.text() == name)?;
-        let (had, wanted) = counts.split_once(SHORTFALL[1])?;
-        Some(Self::Shortfall { quorum, wanted: wanted.parse().ok()?, had: had.parse().ok()? })
-    }
-
-    pub(super) fn encode(self) -> String {
-        match self {
-            Self::Shortfall { quorum, wanted, had } => {
-                format!("{}{}{had}{}{wanted}", quorum.text(), SHORTFALL[0], SHORTFALL[1])
+        impl Cause {
+            pub(super) fn encode(self) -> String {
+                match self {
+                    $(Self::$name { $($shown),* } => [$start, $(&$shown.to_string(), $after),*].concat(),)*
+                }
             }
-            Self::LongNames { bytes_max } => format!("{}{bytes_max}{}", LONG_NAMES[0], LONG_NAMES[1]),
-            Self::NoMemory => NO_MEMORY.to_owned(),
-            Self::Standby => STANDBY.to_owned(),
-            Self::Replaced => REPLACED.to_owned(),
-            Self::KeyReused => KEY_REUSED.to_owned(),
-            Self::KeyInDoubt => KEY_IN_DOUBT.to_owned(),
-            Self::TooManyKeys => TOO_MANY_KEYS.to_owned(),
-            Self::DatacenterUnreachable => DATACENTER_UNREACHABLE.to_owned(),
-            Self::NotClaimed => NOT_CLAIMED.to_owned(),
-            Self::MapTooLarge => MAP_TOO_LARGE.to_owned(),
-            Self::InvalidDeadline(mistake) => INVALID_DEADLINE.join(mistake.text()),
-            Self::IncompleteContext => INCOMPLETE_CONTEXT.to_owned(),
-            Self::ChangeInDoubt => CHANGE_IN_DOUBT.to_owned(),
-        }
-    }
 
-    /// Whether it is certain that nothing was written because of it.
-    pub(super) fn is_certain(self) -> bool {
-        !matches!(self, Self::Shortfall { quorum: QuorumName::W | QuorumName::Dw, .. } | Self::ChangeInDoubt)
-    }
+            pub(super) fn decode(reason: &str) -> Option<Self> {
+                None$(.or_else(|| {
+                    let rest = reason.strip_prefix($start)?;
+                    $(let ($shown, rest) = parse_until(rest, $after)?;)*
+                    rest.is_empty().then_some(Self::$name { $($shown),* })
+                }))*
+            }
 
-    pub(super) fn severity(self) -> Severity {
-        match self {
-            Self::Shortfall { .. }
-            | Self::Standby
-            | Self::Replaced
-            | Self::DatacenterUnreachable
-            | Self::IncompleteContext
-            | Self::ChangeInDoubt
-            | Self::NotClaimed => Severity::Known,
-            Self::LongNames { .. } | Self::NoMemory | Self::TooManyKeys | Self::MapTooLarge => Severity::Limit,
-            Self::KeyReused | Self::KeyInDoubt | Self::InvalidDeadline(_) => Severity::None,
+            #[expect(unused_variables, reason = "most classes do not depend on a field")]
+            pub(super) fn class(self) -> ErrorClass {
+                use ErrorClass::*;
+                match self {
+                    $(Self::$name { $($shown),* } => $class,)*
+                }
+            }
+
+            pub(super) fn severity(self) -> Severity {
+                match self {
+                    $(Self::$name { .. } => Severity::$severity,)*
+                }
+            }
         }
+    };
+}
+
+causes! {
+    /// Too few primaries were there, or too few replicas have succeeded because others have failed.
+    Shortfall { quorum: QuorumName, wanted: u32, had: u32 } =>
+        if matches!(quorum, QuorumName::W | QuorumName::Dw) { Uncertain } else { Unavailable }, Known,
+        "" quorum " is not met, replicas: " had " of " wanted "";
+    /// A write adds a name of more than so many bytes, and such names have used up their memory.
+    LongNames { bytes_max: usize } => OverLimit, Limit,
+        "nothing was written, because keys, field names, members and index terms of more than " bytes_max
+        " bytes have used up their memory: delete some, or raise store_memory_bytes_max";
+    /// Other answers have held the memory that a read needs for too long.
+    NoMemory => Unavailable, Limit,
+        "other large answers hold all memory for answers: read it again later, or raise buffered_bytes_max";
+    /// The server follows an archive.
+    Standby => Unavailable, Known, "this server is a standby, and takes no writes until `ombak promote`";
+    /// A standby of the server's archive was promoted.
+    Replaced => Unavailable, Known, "this server takes no writes, because its standby was promoted";
+    /// The idempotency key of a write was used for another one.
+    KeyReused => KeyReused, None, "this idempotency key was used for another request to this object";
+    /// It was used during the backup from which the store was restored.
+    KeyInDoubt => Conflict, None,
+        "this idempotency key was used during the backup that was restored, which may lack its write: read the object";
+    /// The store has as many idempotency keys as it may.
+    TooManyKeys => Unavailable, Limit,
+        "nothing was written, because there are too many idempotency keys: try again later, or raise \
+        idempotency_keys_max";
+    /// The request needs a quorum of every datacenter.
+    DatacenterUnreachable => Unavailable, Known,
+        "nothing was written, because this request needs every datacenter and one is unreachable";
+    /// A conditional write could not claim its object in time, or used its claim to resolve an earlier write.
+    NotClaimed => Unavailable, Known,
+        "nothing was written, because the object could not be locked for this conditional write in time: try again";
+    /// A stored map is too large to be compared with its replacement.
+    MapTooLarge => OverLimit, Limit,
+        "nothing was written, because the stored map is too large to be replaced: change it with updates, or delete \
+        it first";
+    /// A context does not identify all cells that its client was shown, so a remove would miss some.
+    IncompleteContext => Conflict, Known,
+        "nothing was written, because the context is from a datacenter that had not caught up with this object, and \
+        does not identify all the data to remove: read again later, or send no context";
+    /// The outcome of a change to users or grants is unknown.
+    ChangeInDoubt => Uncertain, Known,
+        "the change may or may not have been applied, because the database did not respond in time: check the \
+        current settings before you repeat it";
+    /// A write has an invalid value in the field that `expire_at_field` names.
+    InvalidDeadline { mistake: DeadlineMistake } => Invalid, None,
+        "nothing was written, because the deadline in the bucket's expire_at_field " mistake
+        ": send Unix seconds, or an RFC 3339 time with an offset, such as 2030-01-31T12:00:00Z";
+}
+
+/// What a store error means for the client. Each HTTP API has one status for each class.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ErrorClass {
+    Invalid,
+    KeyReused,
+    Conflict,
+    OverLimit,
+    /// The same request may succeed later.
+    Unavailable,
+    /// The write may have been applied. With every other class, nothing was written.
+    Uncertain,
+}
+
+/// Parses the text before `end`, and also returns the text after `end`. An empty `end` means the end of the text.
+fn parse_until<'a, T: FromStr>(text: &'a str, end: &str) -> Option<(T, &'a str)> {
+    let (field, rest) = if end.is_empty() { (text, "") } else { text.split_once(end)? };
+    Some((field.parse().ok()?, rest))
+}
+
+/// Generates an enum whose variants appear in the text of a cause.
+macro_rules! words {
+    ($(#[$doc:meta])* $name:ident { $($variant:ident = $text:literal),* $(,)? }) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(crate) enum $name { $($variant),* }
+
+        impl Display for $name {
+            fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+                out.write_str(match self { $(Self::$variant => $text),* })
+            }
+        }
+
+        impl FromStr for $name {
+            type Err = ();
+
+            fn from_str(text: &str) -> Result<Self, ()> {
+                match text { $($text => Ok(Self::$variant),)* _ => Err(()) }
+            }
+        }
+    };
+}
+
+words! {
+    /// What an invalid deadline looks like.
+    DeadlineMistake {
+        Milliseconds = "looks like milliseconds",
+        Duration = "looks like a duration",
+        Other = "is not a valid time",
     }
+}
+
+words! {
+    /// The quorums of Riak's requests.
+    QuorumName { R = "r", Pr = "pr", W = "w", Dw = "dw", Pw = "pw" }
 }

@@ -4,7 +4,7 @@ use std::io;
 
 use thiserror::Error;
 
-use super::cause::Cause;
+use super::cause::{Cause, ErrorClass};
 use crate::support::budget::NoMemory;
 use crate::support::telemetry::request::Severity;
 
@@ -104,17 +104,21 @@ impl StoreError {
 
     /// Whether it is certain that the request has written nothing.
     pub fn is_certain(&self) -> bool {
+        self.class() != ErrorClass::Uncertain
+    }
+
+    pub(crate) fn class(&self) -> ErrorClass {
         match self {
-            Self::Failed { .. } => Cause::of(self).is_some_and(Cause::is_certain),
-            Self::Unanswered { .. } | Self::Overloaded => false,
+            Self::Failed { .. } => Cause::of(self).map_or(ErrorClass::Uncertain, Cause::class),
+            Self::Unanswered { .. } | Self::Overloaded => ErrorClass::Uncertain,
+            Self::TooLarge { .. } => ErrorClass::OverLimit,
             Self::ReadOnly { .. }
             | Self::Closed
             | Self::Unavailable { .. }
-            | Self::TooLarge { .. }
             | Self::Overtaken
             | Self::NotGranted
             | Self::Crowded { .. }
-            | Self::Damaged { .. } => true,
+            | Self::Damaged { .. } => ErrorClass::Unavailable,
         }
     }
 
@@ -130,12 +134,6 @@ impl StoreError {
             }
             Self::Failed { .. } | Self::Damaged { .. } => Cause::of(self).map_or(Severity::Fault, Cause::severity),
         }
-    }
-
-    /// Whether the request asks for more than the store allows, so that it is no use to repeat it.
-    pub(crate) fn is_over_limit(&self) -> bool {
-        matches!(self, Self::TooLarge { .. })
-            || matches!(Cause::of(self), Some(Cause::LongNames { .. } | Cause::MapTooLarge))
     }
 
     /// Whether the disk was full.
@@ -171,11 +169,13 @@ impl From<NoMemory> for StoreError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::support::receipt::{DeadlineMistake, QuorumName};
+    use crate::support::receipt::DeadlineMistake::{Duration, Milliseconds, Other};
+    use crate::support::receipt::QuorumName::{Dw, Pr, Pw, R, W};
 
     #[test]
     fn every_cause_comes_back_and_no_failure_passes_for_one() {
-        let shortfalls = QuorumName::ALL.map(|quorum| Cause::Shortfall { quorum, wanted: 3, had: 2 });
+        let deadlines = [Milliseconds, Duration, Other].map(|mistake| Cause::InvalidDeadline { mistake });
+        let shortfalls = [R, Pr, W, Dw, Pw].map(|quorum| Cause::Shortfall { quorum, wanted: 3, had: 2 });
         let others = [
             Cause::LongNames { bytes_max: 1024 },
             Cause::NoMemory,
@@ -190,7 +190,7 @@ mod tests {
             Cause::IncompleteContext,
             Cause::ChangeInDoubt,
         ];
-        for cause in shortfalls.into_iter().chain(others).chain(DeadlineMistake::ALL.map(Cause::InvalidDeadline)) {
+        for cause in shortfalls.into_iter().chain(others).chain(deadlines) {
             let error = cause.error();
             assert_eq!(Cause::of(&error), Some(cause));
             assert!(!error.to_string().contains("failed"), "{error}");

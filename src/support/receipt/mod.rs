@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use self::watermark::{LogPosition, Watermarks};
 use crate::support::budget::Allowance;
 
-pub(crate) use self::cause::{Cause, DeadlineMistake, QuorumName};
+pub(crate) use self::cause::{Cause, DeadlineMistake, ErrorClass, QuorumName};
 pub use self::error::{FailureKind, StoreError};
 
 /// A future that resolves when the outcome of a request is durable. Before that, nobody may learn the outcome. This

@@ -28,7 +28,7 @@ use crate::search::{IndexError, SearchError};
 use crate::security::NoAccess;
 use crate::support::erlang::Term;
 use crate::support::erlang::json;
-use crate::support::receipt::{Cause, StoreError};
+use crate::support::receipt::{Cause, ErrorClass, StoreError};
 use crate::support::telemetry::request::Severity;
 use crate::support::telemetry::task::Panicked;
 
@@ -322,15 +322,19 @@ const TIMED_OUT: &str = "request timed out\n";
 fn store(error: &StoreError) -> (StatusCode, String) {
     let text = match (error, Cause::of(error)) {
         (StoreError::Unanswered { .. }, _) => TIMED_OUT.into(),
-        (_, Some(Cause::InvalidDeadline(_))) => return (StatusCode::BAD_REQUEST, format!("{error}\n")),
-        (_, Some(Cause::KeyInDoubt | Cause::IncompleteContext)) => return (StatusCode::CONFLICT, format!("{error}\n")),
-        (_, Some(Cause::KeyReused)) => return (StatusCode::UNPROCESSABLE_ENTITY, format!("{error}\n")),
         (_, Some(Cause::Shortfall { quorum, wanted, had })) => {
-            format!("{}-value unsatisfied: {had}/{wanted}\n", quorum.text().to_uppercase())
+            format!("{}-value unsatisfied: {had}/{wanted}\n", quorum.to_string().to_uppercase())
         }
         _ => riak_text(error).map_or_else(|| format!("{error}\n"), |text| format!("Error:\n{text}\n")),
     };
-    (if error.is_over_limit() { StatusCode::PAYLOAD_TOO_LARGE } else { StatusCode::SERVICE_UNAVAILABLE }, text)
+    let status = match error.class() {
+        ErrorClass::Invalid => StatusCode::BAD_REQUEST,
+        ErrorClass::KeyReused => StatusCode::UNPROCESSABLE_ENTITY,
+        ErrorClass::Conflict => StatusCode::CONFLICT,
+        ErrorClass::OverLimit => StatusCode::PAYLOAD_TOO_LARGE,
+        ErrorClass::Unavailable | ErrorClass::Uncertain => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    (status, text)
 }
 
 /// The invalid index entries, one per line.
