@@ -41,6 +41,8 @@ pub(crate) enum Unmet {
     DottedName(DottedName),
     /// A replacement tries to change the read-only expiry time.
     EditedExpiry,
+    /// A replacement's expiry time does not match the TTL, which may have changed since the client's read.
+    OtherTtl,
     /// `if_none_match`.
     Matches(Version),
     /// `if_modified_since`.

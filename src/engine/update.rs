@@ -306,9 +306,11 @@ impl<'a> ValidUpdate<'a> {
         let needs_object = self.guarantees.ignores_absent && operation.only_removes();
         let dotted = match self.guarantees.checks_dotted_names {
             // A replacement may create any field.
-            true => {
-                dotted::fields((!self.guarantees.replaces_value).then_some(&operation), &self.guarantees.conditions)
-            }
+            true => dotted::fields(
+                (!self.guarantees.replaces_value).then_some(&operation),
+                context.is_some() || self.guarantees.ignores_absent,
+                &self.guarantees.conditions,
+            ),
             false => Vec::new(),
         };
         let selections = self.plan(&operation, context.is_some(), needs_object, &dotted);
@@ -322,8 +324,10 @@ impl<'a> ValidUpdate<'a> {
                 outcome = Written::Unmet(unmet);
                 return Ok(None);
             }
-            if self.guarantees.expires_at.is_some_and(|sent| self.is_edited_end(sent, &operation, context, &seen)) {
-                outcome = Written::Unmet(Unmet::EditedExpiry);
+            if let Some(unmet) =
+                self.guarantees.expires_at.and_then(|sent| self.check_end(sent, &operation, context, &seen))
+            {
+                outcome = Written::Unmet(unmet);
                 return Ok(None);
             }
             if needs_object && seen.data_type_clock().is_empty() {
@@ -349,19 +353,23 @@ impl<'a> ValidUpdate<'a> {
         Ok(outcome)
     }
 
-    /// Whether the client has changed the expiry time that it read, without assigning that time to the deadline register.
+    /// Checks that the client has not edited the expiry time that it read, unless it also assigns that deadline.
     #[cold]
-    fn is_edited_end(
+    fn check_end(
         &self,
         sent: Duration,
         operation: &Operation,
         context: Option<&CausalContext>,
         seen: &LiveCells,
-    ) -> bool {
-        // Every write moves the end of a TTL, so only a current context shows which end the client has read.
-        let is_known = context.is_some() || self.expiry.map_deadline(seen.all()).is_some();
-        let ends = [self.expiry.end(seen), self.expiry.check_operation(operation).ok().flatten()];
-        is_known && ends.into_iter().flatten().all(|end| end.as_millis() != sent.as_millis())
+    ) -> Option<Unmet> {
+        // Only this map's context shows that the time was read from this map. Any other context decodes as empty.
+        context.filter(|context| !context.is_empty())?;
+        let is_sent = |end: Duration| end.as_millis() == sent.as_millis();
+        if is_sent(self.expiry.end(seen)?) || self.expiry.check_operation(operation).ok().flatten().is_some_and(is_sent)
+        {
+            return None;
+        }
+        Some(if self.expiry.map_deadline(seen.all()).is_some() { Unmet::EditedExpiry } else { Unmet::OtherTtl })
     }
 
     /// Without a TTL, the register alone shows that a map is alive.

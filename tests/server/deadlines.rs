@@ -227,3 +227,54 @@ fn a_replacement_with_an_edited_expiry_time_is_refused() {
     client.write("PUT", path, read);
     assert_eq!(client.get(path)["expires_at"], FUTURE_IN_UTC);
 }
+
+#[test]
+fn a_map_that_will_expire_can_be_copied_and_imported() {
+    let server = start();
+    set_props(&server, "maps/ttl", json!({ "expire_after_ms": "1d" }));
+    let client = &mut Client::of(&server);
+    let url = |bucket: &str, rest: &str| format!("/v1/types/maps/buckets/{bucket}/{rest}");
+    for (source, target) in
+        [("ttl", "ttl"), ("ttl", "b"), ("ttl", "lasting"), ("b", "b"), ("b", "ttl"), ("b", "lasting")]
+    {
+        let names = ["new", "batch", "existing", "imported"].map(|way| format!("{way}-{source}"));
+        let paths = names.each_ref().map(|name| url(target, &format!("keys/{name}")));
+        client.write("POST", &url(source, "keys/original"), until(FUTURE));
+        let mut read = client.get(&url(source, "keys/original"));
+        assert!(read["expires_at"].is_string());
+
+        client.write("PUT", &paths[0], read.clone());
+        read["key"] = json!(names[1]);
+        client.text("POST", &url(target, "write"), &json!({ "writes": [read] }).to_string());
+        client.write("POST", &paths[2], until("2998-01-01T00:00:00Z"));
+        read.as_object_mut().unwrap().remove("context");
+        client.write("PUT", &paths[2], read.clone());
+        read["bucket_type"] = json!("maps");
+        read["bucket"] = json!(target);
+        read["key"] = json!(names[3]);
+        let file = server.data_dir.with_extension("jsonl");
+        std::fs::write(&file, read.to_string()).unwrap();
+        server.printed(&["import", "jsonl", file.to_str().unwrap()]);
+
+        for path in paths {
+            let copy = client.get(&path);
+            assert_eq!(copy["value"], read["value"], "{path}");
+            assert_eq!(copy["expires_at"] == FUTURE_IN_UTC, target == "b", "{path}");
+            assert_eq!(copy["expires_at"].is_null(), target == "lasting", "{path}");
+        }
+    }
+}
+
+#[test]
+fn a_replacement_is_not_invalid_because_the_ttl_has_changed() {
+    let server = Server::start();
+    let client = &mut Client::of(&server);
+    let path = &key("maps", "k");
+    set_props(&server, "maps/b", json!({ "expire_after_ms": "1d" }));
+    client.write("POST", path, until(FUTURE));
+    let read = client.get(path);
+    set_props(&server, "maps/b", json!({ "expire_after_ms": "2d" }));
+    assert_eq!(client.refused("PUT", path, &read), "412 precondition_failed");
+    set_props(&server, "maps/b", json!({ "expire_after_ms": 0 }));
+    client.write("PUT", path, read);
+}

@@ -94,12 +94,13 @@ pub(crate) async fn run(args: &UpdateArgs, effective: &Effective) -> Result<Outc
             Some(_) => warn(format!("{reason}. Sending it anyway because --host was given")),
         }
     }
-    check_dotted_names(&mut client, &name, &dotted::fields(Some(&operation), &conditions)).await?;
+    let context = context.or_else(|| args.context.clone());
+    check_dotted_names(&mut client, &name, &dotted::fields(Some(&operation), context.is_some(), &conditions)).await?;
     let request = DtUpdateReq {
         bucket: Some(name.bucket),
         key: Some(name.key),
         r#type: Some(name.bucket_type),
-        context: context.or_else(|| args.context.clone()),
+        context,
         w: args.w,
         return_body: Some(args.return_body),
         ..DtUpdateReq::default()

@@ -228,6 +228,7 @@ impl From<Unmet> for Problem {
             }
             Unmet::DottedName(name) => return Self::new(Code::INVALID, name),
             Unmet::Stale => return EngineError::from(ObjectError::Modified).into(),
+            Unmet::OtherTtl => "the bucket's TTL has changed since the read, or the read-only `expires_at` was edited",
             Unmet::Changed | Unmet::Missing(_) => "the object has changed or does not exist",
             Unmet::Matches(_) | Unmet::Unchanged(_) => "the object exists and matches If-None-Match",
         };

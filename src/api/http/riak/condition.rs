@@ -31,9 +31,12 @@ pub(super) fn of_write(head: &Head, replicas: Replicas, names_object: bool) -> R
 impl From<Unmet> for Refusal {
     fn from(unmet: Unmet) -> Self {
         match unmet {
-            Unmet::Changed | Unmet::Matches(_) | Unmet::Condition(_) | Unmet::DottedName(_) | Unmet::EditedExpiry => {
-                Self::Precondition
-            }
+            Unmet::Changed
+            | Unmet::Matches(_)
+            | Unmet::Condition(_)
+            | Unmet::DottedName(_)
+            | Unmet::EditedExpiry
+            | Unmet::OtherTtl => Self::Precondition,
             Unmet::Stale => Self::Stale,
             Unmet::Unchanged(version) => Self::NotModified(version.tag),
             Unmet::Missing(vclock) => Self::NotFound(vclock),

@@ -61,7 +61,7 @@ pub(crate) fn parse(line: &[u8]) -> Result<Replacement, Mismatch> {
             b"last_modified_us" => updated = Some(content::time(term)?),
             b"continued" => is_continued = shape::boolean(term)?,
             // `ombak get`, `ombak fetch` and `/v1` return these.
-            b"vclock" | b"context" | b"etag" => {}
+            b"vclock" | b"context" | b"etag" | b"expires_at" => {}
             b"deleted" if term.is_atom("false") => {}
             _ => return Err(format!("is unknown; the supported fields are {NAMES}").into()),
         }

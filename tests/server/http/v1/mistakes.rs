@@ -45,7 +45,7 @@ fn a_dotted_name_for_a_nested_field_is_refused_unless_such_a_field_exists() {
     for body in [
         decrement.clone(),
         json!({ "update": { "stock_map": { "update": { "in_map.x_flag": true } } } }),
-        json!({ "remove": "stock_map.left_counter", "context": before["context"] }),
+        json!({ "remove": "stock_map.left_counter" }),
         json!({ "require": [{ "field": ["stock_map.left_counter"], "at_most": 0 }], "update": { "n_counter": 1 } }),
     ] {
         assert_eq!(client.refused("POST", path, &body), "422 invalid", "{body}");
@@ -63,6 +63,29 @@ fn a_dotted_name_for_a_nested_field_is_refused_unless_such_a_field_exists() {
     let read = client.get(path);
     client.write("PUT", path, read);
     assert_eq!(client.get(path)["value"]["stock_map.left_counter"], 7);
+}
+
+#[test]
+fn the_removal_of_a_dotted_field_can_be_repeated() {
+    let server = Server::start();
+    let client = &mut Client::of(&server);
+    let path = &key("maps", "k");
+    let ignoring = &format!("{path}?ignore_absent=true");
+    let fields = json!({ "site_map": {}, "site_map.gone_set": ["a"] });
+    client.write("PUT", path, json!({ "value": { "site_map": fields, "site_map.gone_set": ["a"] } }));
+    let mut removal =
+        json!({ "remove": "site_map.gone_set", "update": { "site_map": { "remove": "site_map.gone_set" } } });
+    let without_context = removal.clone();
+    removal["context"] = client.get(path)["context"].take();
+    client.write("POST", path, removal.clone());
+
+    server.printed(&["update", "maps/b", "k", &removal.to_string()]);
+    client.write("POST", path, removal);
+    client.write("POST", ignoring, without_context);
+    client.write("POST", ignoring, json!({ "update": { "site_map.gone_set": { "remove": ["a"] } } }));
+    let creation = json!({ "update": { "site_map.gone_set": { "add": ["a"] } } });
+    assert_eq!(client.refused("POST", ignoring, creation), "422 invalid");
+    assert_eq!(client.get(path)["value"], json!({ "site_map": { "site_map": {} } }));
 }
 
 #[test]
