@@ -21,7 +21,7 @@ fn stored_bytes(name: &[u8]) -> usize {
 }
 
 /// The amount of metadata of one or more values.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct MetadataSize {
     /// The number of links, pairs of user metadata and index entries.
     pub(crate) elements: usize,

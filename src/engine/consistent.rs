@@ -4,12 +4,10 @@
 use std::sync::Arc;
 
 use super::{DeleteRequest, Engine, EngineError, Inner, PutRequest, ReadOptions, WriteOptions};
-use crate::domain::context::CausalContext;
-use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::key::BucketName;
 use crate::domain::object::PutCondition;
 use crate::domain::props::BucketProps;
 use crate::domain::riak_clock;
-use crate::support::receipt::Receipt;
 use crate::support::telemetry::tally::{self, Event};
 
 impl Inner {
@@ -24,23 +22,6 @@ impl Engine {
     /// Checks that conditional writes exclude each other across all servers.
     pub(crate) fn check_consistency(&self) -> Result<(), EngineError> {
         if self.inner.store.abilities().has_local_conditions { Err(EngineError::ConsistentUnavailable) } else { Ok(()) }
-    }
-
-    /// Whether a write to a consistent bucket is seen to fail before it claims its object. Among several servers a claim
-    /// costs two transactions, and most writes of a busy key come too late.
-    pub(super) async fn is_late(
-        &self,
-        name: &ObjectName,
-        props: &BucketProps,
-        (condition, context): (PutCondition, &CausalContext),
-        receipt: &mut Receipt,
-    ) -> Result<bool, EngineError> {
-        if !self.is_shared() {
-            return Ok(false);
-        }
-        self.inner.consult_datacenters(name).await?;
-        let seen = self.inner.inspect_unexpired(name, props, receipt).await?.0.values;
-        Ok(condition.check(context, &seen.cells, props).is_err())
     }
 }
 

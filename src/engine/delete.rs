@@ -1,20 +1,13 @@
-//! Deletes an object. [`Engine::delete_with`] lists the steps in order.
+//! Deletes an object.
 
-use super::datacenters::RemoteSteps;
-use super::idempotency::Once;
-use super::import::riak_contexts::Use;
+use super::coordinator::{Change, Coordinator, Ending, Kind, Resolution, Write};
 use super::objects::count_entries;
 use super::put::WriteOutcome;
-use super::{DeleteRequest, Engine, EngineError, Guarantees, ReadOptions, WriteOptions, check_hooks, consistent};
-use crate::domain::context::CausalContext;
-use crate::domain::delta::Delta;
+use super::{DeleteRequest, Engine, EngineError, Guarantees, ReadOptions, check_hooks, consistent};
 use crate::domain::key::ObjectName;
-use crate::domain::object::{Delete, ObjectError, PutCondition};
-use crate::domain::precondition::Unmet;
-use crate::domain::props::BucketProps;
+use crate::domain::object::{Delete, ObjectError};
 use crate::domain::quorum::Quorum;
-use crate::domain::selection::{LiveCells, Selection};
-use crate::store::{Demand, OtherDatacenters};
+use crate::domain::selection::LiveCells;
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::operation::Operation;
 use crate::support::telemetry::tally;
@@ -30,49 +23,31 @@ impl Engine {
     ) -> Result<WriteOutcome, EngineError> {
         let _timer = tally::begin(Operation::Put);
         let (inner, props) = (&self.inner, &*self.plain_props(&name.bucket)?);
-        let condition = props.is_consistent().then(|| consistent::delete(&mut request));
-
-        let keyed = guarantees.keyed(name, |hash| hash.bytes(b"delete").optional(&request.context));
-        let is_conditional = condition.is_some() || guarantees.is_conditional();
-        let mut reservation =
-            inner.once(keyed, (props, guarantees), request.write.timeout, is_conditional, receipt).await?;
-        if reservation.is_repeated() {
-            inner.replicate_retry(name, props, request.write).await?;
-            return Ok(WriteOutcome::Applied);
+        let consistency = props.is_consistent().then(|| consistent::delete(&mut request));
+        let DeleteRequest { context, rw, mut read, write: mut options } = request;
+        let rw = rw.filter(|rw| *rw != Quorum::DEFAULT).unwrap_or(Quorum(props.rw));
+        if read.r.is_none() && options.w.is_none() {
+            // Once the client gives r or w, rw no longer counts for the read.
+            read.r = Some(rw);
         }
-        inner.adopt(name, &mut request.context, Use::Vclock, receipt).await?;
-        let guarantees = &*self.adopted(name, guarantees, receipt).await?;
-        let Some(mut delete) = ValidDelete::validate(self, name, props, request, condition, guarantees)? else {
-            return Ok(WriteOutcome::Applied);
-        };
+        options.w = options.w.or(Some(rw));
+        let key = guarantees.keyed(name, None, |hash| hash.bytes(b"delete").optional(&context));
+        let mut write = Write::new(self, Kind::Delete, name, props, context, &options, guarantees);
+        write.demand.is_conditional |= consistency.is_some();
+        write.consistency = consistency;
 
-        let remote = match self.datacenters() {
-            Some(datacenters) => Some(Box::pin(delete.prepare_remote(datacenters)).await?),
-            None => None,
-        };
-        let mut permit = inner.permit(name, props, 0, delete.demand).await?;
-        let expiry = inner.expiry(props);
-        if !is_conditional && inner.must_claim_to_remove(&expiry) {
-            let claiming = Box::pin(inner.claim_for_removal(permit, name, &expiry, delete.demand));
-            permit = claiming.await.map_err(|error| delete.write.failure(props, error))?;
-            (delete.demand.is_conditional, delete.fetched) = (true, None);
-        }
-        let _sync_on_return = inner.sync_on_write(props, guarantees.sync_on_write, receipt);
-        let (is_written, unmet) = delete.write(&mut reservation, receipt).await?;
-        let mut permit = Some(permit);
-        match remote {
-            Some(mut remote) if is_written || is_conditional => remote.finish(&mut permit).await?,
-            Some(_) => {
-                // Another request has deleted the object, but perhaps only on the local replicas.
-                drop(permit);
-                inner.replicate_retry(name, props, delete.write).await?;
+        let mut coordinator = Coordinator::default();
+        match coordinator.run(&mut write, &mut DeleteChange { read }, key, receipt).await? {
+            Ending::Written => {
+                self.notice_tombstones(name, &inner.store.inspect(name, write.demand, receipt).await?.values.cells);
             }
-            None => {}
+            Ending::Unchanged | Ending::Replayed => {}
+            Ending::Unmet(unmet) => return Ok(WriteOutcome::Unmet(*unmet)),
+            // No such key can exist. With a context, Riak tries to store a tombstone and never answers.
+            Ending::Invalid(error) if matches!(*error, EngineError::KeyTooLarge { .. }) && write.context.is_none() => {}
+            Ending::Invalid(error) => return Err(*error),
         }
-        if is_written {
-            self.notice_tombstones(name, &inner.store.inspect(name, delete.demand, receipt).await?.values.cells);
-        }
-        Ok(unmet.map_or(WriteOutcome::Applied, WriteOutcome::Unmet))
+        Ok(WriteOutcome::Applied)
     }
 
     /// Removes an object. If it does not exist, this is not an error.
@@ -93,123 +68,50 @@ impl Engine {
     }
 }
 
-/// The state that the steps of one delete share.
-struct ValidDelete<'a> {
-    engine: &'a Engine,
-    name: &'a ObjectName,
-    props: &'a BucketProps,
-    context: Option<CausalContext>,
-    /// Without a context, this covers the siblings that were fetched from other datacenters. Later ones are concurrent.
-    fetched: Option<CausalContext>,
-    /// Only a strongly consistent type has one.
-    condition: Option<PutCondition>,
+struct DeleteChange {
+    /// A delete without a context reads first.
     read: ReadOptions,
-    write: WriteOptions,
-    guarantees: &'a Guarantees,
-    demand: Demand,
 }
 
-impl<'a> ValidDelete<'a> {
-    /// Runs the checks that do not need the stored object. `None` if the key is too long to exist.
-    fn validate(
-        engine: &'a Engine,
-        name: &'a ObjectName,
-        props: &'a BucketProps,
-        request: DeleteRequest,
-        condition: Option<PutCondition>,
-        guarantees: &'a Guarantees,
-    ) -> Result<Option<Self>, EngineError> {
-        let inner = &engine.inner;
-        let DeleteRequest { context, rw, mut read, mut write } = request;
-        let rw = rw.filter(|rw| *rw != Quorum::DEFAULT).unwrap_or(Quorum(props.rw));
-        if read.r.is_none() && write.w.is_none() {
-            // Once the client gives r or w, rw no longer counts for the read.
-            read.r = Some(rw);
+impl Change for DeleteChange {
+    fn validate(&mut self, write: &mut Write<'_>) -> Result<(), EngineError> {
+        write.decode_context()?;
+        if write.context.is_none() {
+            self.read.check(write.props)?;
         }
-        write.w = write.w.or(Some(rw));
-        if context.is_none() {
-            read.check(props)?;
+        let bytes_max = write.engine.inner.options.key_size_bytes_max;
+        if write.name.key.len() > bytes_max {
+            return Err(EngineError::KeyTooLarge { bytes_max });
         }
-        let context = match context {
-            Some(bytes) => Some(inner.context(name, &bytes)?),
-            None => None,
-        };
-        if name.key.len() > inner.options.key_size_bytes_max {
-            // No such key can exist. With a context, Riak tries to store a tombstone and never answers.
-            let bytes_max = inner.options.key_size_bytes_max;
-            return if context.is_some() { Err(EngineError::KeyTooLarge { bytes_max }) } else { Ok(None) };
-        }
-        inner.check_lookup(&name.bucket, name.key.len())?;
-        // What is removed depends on what was read, so both must meet.
-        let demand = inner.demand(write.level(inner, props).at_least_majority(), write.timeout);
-        let demand = Demand { is_conditional: guarantees.is_conditional() || condition.is_some(), ..demand };
-
-        Ok(Some(Self { engine, name, props, context, fetched: None, condition, read, write, guarantees, demand }))
+        write.engine.inner.check_lookup(&write.name.bucket, write.name.key.len())
     }
 
-    /// Runs the steps that may wait for other datacenters before the object is locked.
-    async fn prepare_remote(
-        &mut self,
-        datacenters: &'a dyn OtherDatacenters,
-    ) -> Result<Box<RemoteSteps<'a>>, EngineError> {
-        if self.context.is_some() {
-            self.context = Some(datacenters.fetch_replaced(self.name, self.context.take(), self.demand).await?);
-        } else if self.props.keeps_siblings() && !self.demand.is_conditional {
-            self.fetched = Some(datacenters.fetch_replaced(self.name, None, self.demand).await?);
+    fn resolve(&mut self, write: &Write<'_>, seen: LiveCells) -> Result<Resolution, EngineError> {
+        if let Some(unmet) = write.unmet(&seen)? {
+            return Ok(Err(unmet));
         }
-        RemoteSteps::begin(datacenters, self.name, self.props, self.write, &mut self.demand).await
-    }
-
-    /// Commits the tombstone together with the idempotency key. Returns whether anything was written, and the
-    /// precondition that failed.
-    async fn write(
-        &self,
-        reservation: &mut Once<'_>,
-        receipt: &mut Receipt,
-    ) -> Result<(bool, Option<Unmet>), EngineError> {
-        let Self { engine, name, props, demand, .. } = *self;
-        let mut unmet = None;
-        let resolve = |seen: LiveCells| {
-            let is_stale = self
-                .condition
-                .zip(self.context.as_ref())
-                .is_some_and(|(it, held)| it.check(held, &seen, props).is_err());
-            unmet = engine.unmet(name, props, &seen, self.guarantees, true)?.or(is_stale.then_some(Unmet::Stale));
-            if unmet.is_some() { Ok(None) } else { self.resolve(&seen) }
-        };
-        let (inner, race) = (&engine.inner, engine.race(name, props));
-        let written = inner.overwrite(name, Selection::values(), demand, reservation.attempt(), receipt, resolve).await;
-        if let Some(race) = race {
-            Box::pin(race.end(written.as_ref().copied(), demand)).await;
+        let inner = &write.engine.inner;
+        let props = write.props;
+        if write.context.is_none() {
+            self.read.check_confirmed(props, &seen)?;
         }
-        let is_written = written.map_err(|error| self.write.failure(props, error))?;
-        if !is_written && matches!(unmet, None | Some(Unmet::Missing(_))) {
-            inner.use_key(reservation, receipt).await?;
-        }
-        Ok((is_written, unmet))
-    }
-
-    /// Computes the delta from the cells that were read. `None` if there is nothing to delete.
-    fn resolve(&self, seen: &LiveCells) -> Result<Option<Delta>, EngineError> {
-        let (inner, props) = (&self.engine.inner, self.props);
-        if self.context.is_none() {
-            self.read.check_confirmed(props, seen)?;
-        }
-        let delete = Delete { context: self.context.clone(), deleted_at: inner.clock.wall() };
-        let Some(mut tombstone) = delete.tombstone(seen, props) else {
+        let delete = Delete { context: write.context.clone(), deleted_at: inner.clock.wall() };
+        let Some(mut tombstone) = delete.tombstone(&seen, props) else {
             // The tombstone may hide the loser of a race, or a sibling from a time with `allow_mult`.
-            return inner.without_losers(seen, props);
+            return inner.without_losers(&seen, props).map(Ok);
         };
-        if let Some(fetched) = &self.fetched {
+        if let Some(fetched) = &write.fetched {
+            // Siblings that have arrived since the fetch are concurrent.
             tombstone.context = seen.data_type_clock();
             tombstone.context.join(fetched);
         }
         // Riak checks the write only when there is something to write.
-        self.write.check(props)?;
+        write.options.check(props)?;
         check_hooks(props)?;
-        let may_lag = self.engine.datacenters().is_some();
-        let written = tombstone.resolve_with(seen, inner.clock.draw()?, props, inner.options.object_limits, may_lag)?;
+        let may_lag = write.engine.datacenters().is_some();
+        let written =
+            tombstone.resolve_with(&seen, inner.clock.draw()?, props, inner.options.object_limits, may_lag)?;
         count_entries(&written);
-        Ok(Some(written.delta))
+        Ok(Ok(Some(written.delta)))
     }
 }

@@ -1,6 +1,6 @@
 //! Makes a write with an idempotency key take effect once.
 //!
-//! The key is looked up before anything else, so a retry succeeds even if its conditions no longer hold. A write that is
+//! The key is looked up before the object is read, so a retry succeeds even if its conditions no longer hold. A write that is
 //! refused leaves its key free.
 
 use std::sync::{Arc, Weak};
@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::object_locks::ObjectLock;
 use super::replicas::nonzero;
-use super::{Engine, EngineError, Guarantees, Inner};
+use super::{Engine, EngineError, Guarantees, Inner, UpdateGuarantees};
 use crate::domain::idempotency::{Fingerprint, UsedKey};
 use crate::domain::key::ObjectName;
 use crate::domain::props::BucketProps;
@@ -24,8 +24,10 @@ use crate::support::telemetry::task::{self, AbortOnDropHandle};
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// What its key allows a write to do.
+#[derive(Default)]
 pub(super) enum Once<'a> {
     /// It has none.
+    #[default]
     Unkeyed,
     /// Retries at this server wait for the lock.
     First { attempt: Box<dyn Attempt + 'a>, _lock: ObjectLock<'a> },
@@ -48,15 +50,15 @@ impl Guarantees {
     pub(super) fn keyed<'a>(
         &self,
         name: &'a ObjectName,
+        update: Option<&UpdateGuarantees>,
         describe: impl FnOnce(&mut Fingerprint) -> &mut Fingerprint,
     ) -> Option<KeyedWrite<'a>> {
         let (key, mut hash) = (self.idempotency_key.as_ref()?, Fingerprint::new());
-        describe(&mut hash)
-            .conditions(&self.preconditions)
-            .requirements(&self.conditions, self.replaces_value)
-            .optional(&self.if_context)
-            .number(self.ignores_absent.into())
-            .number(key.writes.into());
+        describe(&mut hash).conditions(&self.preconditions);
+        if let Some(update) = update {
+            hash.requirements(&update.conditions, update.replaces_value);
+        }
+        hash.optional(&self.if_context).number(self.ignores_absent.into()).number(key.writes.into());
         if let Some(batch) = key.batch {
             hash.number(batch);
         }
@@ -76,57 +78,37 @@ impl Engine {
         guarantees: &Guarantees,
         digest: u64,
     ) -> Result<(), EngineError> {
-        let Some(keyed) = guarantees.keyed(name, |hash| hash.bytes(b"placeholder").number(digest)) else {
+        let Some(keyed) = guarantees.keyed(name, None, |hash| hash.bytes(b"placeholder").number(digest)) else {
             return Ok(());
         };
         self.inner.check_name(name)?;
         let (props, mut receipt) = (self.plain_props(&name.bucket)?, Receipt::default());
-        let mut once = self.inner.reserve_key(keyed, (&props, guarantees), None, false, &mut receipt).await?;
+        let demand = self.inner.majority_of(&props);
+        let mut once = self.inner.reserve_key(keyed, &props, guarantees, demand, &mut receipt).await?;
         self.inner.use_key(&mut once, &mut receipt).await
     }
 }
 
 impl Inner {
-    /// Reserves the write's key, if it has one, or finds that the write was already applied. Call this before the object is
-    /// locked.
+    /// Reserves the write's key, or finds that the write was already applied. Call this before the object is locked.
     ///
     /// # Errors
     /// When another request has used it, or there are too many keys.
-    pub(super) async fn once<'a>(
-        &'a self,
-        write: Option<KeyedWrite<'a>>,
-        rules: (&BucketProps, &Guarantees),
-        timeout: Option<Duration>,
-        is_conditional: bool,
-        receipt: &mut Receipt,
-    ) -> Result<Once<'a>, EngineError> {
-        let Some(write) = write else { return Ok(Once::Unkeyed) };
-        // The future is large, and most writes have no key.
-        Box::pin(self.reserve_key(write, rules, timeout, is_conditional, receipt)).await
-    }
-
-    async fn reserve_key<'a>(
+    pub(super) async fn reserve_key<'a>(
         &'a self,
         write: KeyedWrite<'a>,
-        (props, guarantees): (&BucketProps, &Guarantees),
-        timeout: Option<Duration>,
-        is_conditional: bool,
+        props: &BucketProps,
+        guarantees: &Guarantees,
+        of_write: Demand,
         receipt: &mut Receipt,
     ) -> Result<Once<'a>, EngineError> {
-        let (abilities, demand) = (self.store.abilities(), self.demand(Level::majority(props.n_val), nonzero(timeout)));
+        let abilities = self.store.abilities();
+        let demand = self.demand(Level::majority(props.n_val), nonzero(Some(of_write.timeout)));
+        let demand = Demand { is_conditional: of_write.is_conditional || guarantees.is_retry, ..demand };
         let _lock = self.locks.lock(&write.id, demand.timeout).await?;
         let _entered = abilities.enter()?;
         let _sync = self.sync_on_write(props, guarantees.sync_on_write, receipt);
-        match abilities
-            .used_keys()?
-            .reserve(
-                write,
-                self.key_limits,
-                Demand { is_conditional: is_conditional || guarantees.is_retry, ..demand },
-                receipt,
-            )
-            .await?
-        {
+        match abilities.used_keys()?.reserve(write, self.key_limits, demand, receipt).await? {
             Reserved::Free(attempt) => Ok(Once::First { attempt, _lock }),
             Reserved::Used(fingerprint) if fingerprint == write.fingerprint => {
                 receipt.note_replayed();

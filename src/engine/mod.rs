@@ -8,8 +8,8 @@ pub mod atomix;
 pub mod buckets;
 mod changes;
 mod clock;
-mod conditions;
 mod consistent;
+mod coordinator;
 mod datacenters;
 mod datatypes;
 mod delete;
@@ -53,7 +53,7 @@ use std::time::Duration;
 
 use self::clock::HybridClock;
 use self::large::LargeRequests;
-use self::object_locks::{ObjectLock, ObjectLocks};
+use self::object_locks::ObjectLocks;
 use self::reaper::Reaper;
 use self::removers::Removers;
 use self::watch::watched::Watched;
@@ -67,8 +67,7 @@ use crate::domain::quorum::Level;
 use crate::domain::riak_clock::is_riak_clock;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::used_keys::{Attempt, KeyLimits};
-use crate::store::write_budget::WritePermit;
-use crate::store::{Demand, PreparedClaim, Snapshot, Store};
+use crate::store::{Demand, Snapshot, Store};
 use crate::support::budget::MemoryBudget;
 use crate::support::receipt::{Cause, Receipt};
 use crate::support::telemetry::measure::Measure;
@@ -99,8 +98,8 @@ pub(crate) use self::reads::next_page;
 pub(crate) use self::replace::{CheckedReplacement, Replaced};
 pub(crate) use self::replace_condition::{ReplaceCondition, Skipped};
 pub use self::replicas::{ReadOptions, WriteOptions};
-pub(crate) use self::requests::Guarantees;
 pub use self::requests::{DeleteRequest, PutRequest};
+pub(crate) use self::requests::{Guarantees, UpdateGuarantees};
 pub(crate) use self::scan::Scanned;
 pub(crate) use self::search_feed::SearchFeed;
 pub use self::update::Update;
@@ -260,20 +259,6 @@ impl Engine {
     }
 }
 
-/// The right to write an object: its lock, and room in the store for the write.
-struct ObjectPermit<'a> {
-    _lock: ObjectLock<'a>,
-    _write: Option<WritePermit>,
-    _claim: Option<Box<ClaimTurn<'a>>>,
-}
-
-/// The right to claim an object, which one request of a server has at a time. A conditional write takes the object's
-/// lock before its claim, and a removal takes the claim first, so they would otherwise deadlock.
-struct ClaimTurn<'a> {
-    _prepared: Option<PreparedClaim<'a>>,
-    _lock: ObjectLock<'a>,
-}
-
 /// Makes the store sync at once when it is dropped.
 struct SyncOnDrop<'a>(&'a dyn Store);
 
@@ -283,53 +268,11 @@ impl Drop for SyncOnDrop<'_> {
     }
 }
 
-/// The memory for a write, without the bytes of its name and value.
-const WRITE_BYTES: usize = 4096;
 /// The longest name or term in a query or a delete, in bytes, unless keys may be longer. It is far above the limit on
 /// keys, which may have been lowered since an object was stored.
 const LOOKUP_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 impl Inner {
-    /// Waits until the store has memory for a write of this size, and then for the object's lock.
-    ///
-    /// # Errors
-    /// [`EngineError::Timeout`] when that takes longer than the demand allows.
-    fn bare_permit(
-        &self,
-        name: &ObjectName,
-        brought_bytes: usize,
-        demand: Demand,
-    ) -> impl Future<Output = Result<ObjectPermit<'_>, EngineError>> {
-        self.removers.note_client_write();
-        self.uncounted_permit(name, brought_bytes, demand)
-    }
-
-    /// The same for a write that no client has asked for.
-    async fn uncounted_permit(
-        &self,
-        name: &ObjectName,
-        brought_bytes: usize,
-        demand: Demand,
-    ) -> Result<ObjectPermit<'_>, EngineError> {
-        let patience = demand.timeout;
-        // A small object is one row, and each write replaces the whole row. So the store also holds its previous
-        // content for a while.
-        let bytes = brought_bytes.saturating_mul(2).saturating_add(WRITE_BYTES);
-        let write = match self.store.write_budget() {
-            Some(budget) => Some(budget.acquire_within(bytes, patience).await.map_err(|_| EngineError::Timeout)?),
-            None => None,
-        };
-        if self.store.abilities().datacenters.is_none() {
-            return Ok(ObjectPermit { _lock: self.locks.lock(name, patience).await?, _write: write, _claim: None });
-        }
-        Box::pin(async move {
-            let turn = if demand.is_conditional { Some(self.claim_turn(name, patience).await?) } else { None };
-            let permit = ObjectPermit { _lock: self.locks.lock(name, patience).await?, _write: write, _claim: turn };
-            self.resolve_doubts(permit, name, patience).await
-        })
-        .await
-    }
-
     /// Reads the selected cells of an object, and writes the delta that `resolve` makes of them. The caller holds a
     /// permit for the object. Returns whether there was anything to write.
     ///

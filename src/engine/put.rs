@@ -1,32 +1,25 @@
-//! Stores a plain value. [`Engine::put_with`] lists the steps in order.
+//! Stores a plain value.
 
-use std::pin::pin;
+use std::mem;
 
 use bytes::Bytes;
 
-use super::datacenters::RemoteSteps;
-use super::idempotency::Once;
-use super::import::riak_contexts::Use;
-use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN, Turn};
+use super::coordinator::{Change, Coordinator, Ending, Kind, Resolution, Size, Write};
+use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
 use super::objects::count_entries;
-use super::reads::unhurried;
 use super::{
-    Engine, EngineError, Guarantees, ObjectPermit, ObjectView, PutRequest, ReadOptions, WriteOptions, check_hooks,
-    consistent,
+    Engine, EngineError, Guarantees, ObjectView, PutRequest, ReadOptions, WriteOptions, check_hooks, consistent,
 };
 use crate::domain::content::Content;
-use crate::domain::context::CausalContext;
 use crate::domain::datatype::value::ValueSink;
-use crate::domain::delta::Delta;
 use crate::domain::expiry::Expiry;
 use crate::domain::key::ObjectName;
 use crate::domain::metadata::MetadataSize;
 use crate::domain::object::{self, ObjectError, Put, PutCondition, Written};
 use crate::domain::precondition::Unmet;
 use crate::domain::props::BucketProps;
-use crate::domain::selection::{LiveCells, Selection};
+use crate::domain::selection::LiveCells;
 use crate::domain::{index, object_size};
-use crate::store::{Demand, OtherDatacenters};
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::operation::Operation;
 use crate::support::telemetry::tally::{self, Event};
@@ -67,51 +60,39 @@ impl Engine {
         if props.is_consistent() {
             consistent::put(&mut request);
         }
-        let return_view = request.return_view;
-        let replaces_all =
-            guarantees.infers_context && request.context.is_none() && guarantees.preconditions.name_a_state();
+        let PutRequest { content, indexes, context, condition, options, return_view } = request;
+        let key = guarantees.keyed(name, None, |hash| hash.put(&content, &indexes).optional(&context));
+        let replaces_all = guarantees.infers_context && context.is_none() && guarantees.preconditions.name_a_state();
+        let condition = if replaces_all { PutCondition::default() } else { condition };
+        let is_tombstone = content.deleted;
+        let mut put = PutChange { content, indexes, condition, replaces_all, metadata: MetadataSize::default() };
+        let mut write = Write::new(self, Kind::Put, name, props, context, &options, guarantees);
+        write.demand.is_conditional |= condition != PutCondition::default();
+        write.consistency = props.is_consistent().then_some(condition);
 
-        let keyed =
-            guarantees.keyed(name, |hash| hash.put(&request.content, &request.indexes).optional(&request.context));
-        let is_conditional = request.condition != PutCondition::default() || guarantees.is_conditional();
-        let reservation =
-            inner.once(keyed, (props, guarantees), request.options.timeout, is_conditional, receipt).await?;
-        if reservation.is_repeated() {
-            inner.replicate_retry(name, props, request.options).await?;
-            let view = if return_view { Some(Box::pin(self.look(name, sink, receipt)).await?) } else { None };
-            return Ok(view
-                .filter(|view| !view.is_deleted())
-                .map_or(WriteOutcome::Applied, WriteOutcome::AppliedAndRead));
-        }
-        inner.adopt(name, &mut request.context, Use::Vclock, receipt).await?;
-        let guarantees = &*self.adopted(name, guarantees, receipt).await?;
-        let (mut valid, mut put) =
-            ValidPut::validate(self, name, props, request, replaces_all, guarantees, receipt).await?;
-
-        let remote = match self.datacenters() {
-            Some(datacenters) => Some(Box::pin(valid.prepare_remote(datacenters, &mut put.context)).await?),
-            None => None,
-        };
-        let (turn, permit) = valid.admit(&put.content).await?;
-        let may_be_late = props.is_consistent() && !guarantees.is_conditional();
-        if may_be_late && Box::pin(self.is_late(name, props, (put.condition, &put.context), receipt)).await? {
-            return Ok(WriteOutcome::Unmet(Unmet::Stale));
-        }
-        let is_tombstone = put.content.deleted;
-        let _sync_on_return = inner.sync_on_write(props, guarantees.sync_on_write, receipt);
-        if let Some(unmet) = valid.write(put, turn, reservation, receipt).await? {
-            return Ok(WriteOutcome::Unmet(unmet));
-        }
-
-        let mut permit = Some(permit);
-        if let Some(mut remote) = remote {
-            remote.finish(&mut permit).await?;
+        let mut coordinator = Coordinator::default();
+        match coordinator.run(&mut write, &mut put, key, receipt).await? {
+            Ending::Written | Ending::Unchanged => {}
+            Ending::Unmet(unmet) => return Ok(WriteOutcome::Unmet(*unmet)),
+            Ending::Invalid(error) => return Box::pin(put.check_condition(&mut write, receipt)).await.and(Err(*error)),
+            Ending::Replayed => {
+                let view = if return_view { Some(Box::pin(self.look(name, sink, receipt)).await?) } else { None };
+                let view = view.filter(|view| !view.is_deleted());
+                return Ok(view.map_or(WriteOutcome::Applied, WriteOutcome::AppliedAndRead));
+            }
         }
         if return_view && !props.is_write_once() {
-            return valid.read_result(permit, sink, receipt).await.map(WriteOutcome::AppliedAndRead);
+            inner.hurry(receipt);
+            let read = inner.read_values(name, &Expiry::off(), write.demand, receipt).await;
+            let seen = match coordinator.unlock_after(read, &write, receipt)? {
+                Some(seen) => seen,
+                None => inner.read_values(name, &Expiry::off(), write.demand, receipt).await?,
+            };
+            self.notice_tombstones(name, &seen.cells);
+            return self.view(name, props, seen, sink, write.demand, receipt).await.map(WriteOutcome::AppliedAndRead);
         }
         if is_tombstone {
-            self.notice_tombstones(name, &inner.store.inspect(name, valid.demand, receipt).await?.values.cells);
+            self.notice_tombstones(name, &inner.store.inspect(name, write.demand, receipt).await?.values.cells);
         }
         Ok(WriteOutcome::Applied)
     }
@@ -135,17 +116,15 @@ impl Engine {
             .map_err(|_| ObjectError::Modified.into())
     }
 
-    /// Makes the checks of a put that need no look at the object. Puts the index entries in order, and returns the
-    /// context.
+    /// Makes the checks of a put that need no look at the object. Puts the index entries in order.
     pub(super) fn check_put(
         &self,
         name: &ObjectName,
         props: &BucketProps,
         content: &mut Content,
         indexes: Vec<(Bytes, Option<Bytes>)>,
-        context: &[u8],
         options: WriteOptions,
-    ) -> Result<CausalContext, EngineError> {
+    ) -> Result<(), EngineError> {
         self.inner.check_name(name)?;
         // Buckets that are written once ignore this option (`riak-behaviour.md#special-buckets`).
         let n_val = options.n_val.filter(|_| !props.is_write_once());
@@ -163,27 +142,7 @@ impl Engine {
         } else {
             index::normalize(indexes)?
         };
-        self.inner.context(name, context)
-    }
-
-    /// Checks a put's condition against the object as it is now. A malformed context is an error only if the condition
-    /// needs the context.
-    async fn check_condition(
-        &self,
-        name: &ObjectName,
-        props: &BucketProps,
-        context: &[u8],
-        condition: PutCondition,
-        receipt: &mut Receipt,
-    ) -> Result<(), EngineError> {
-        let seen = self.inner.inspect_unexpired(name, props, receipt).await?.0.values.cells;
-        match self.inner.context(name, context) {
-            Ok(context) => Ok(condition.check(&context, &seen, props)?),
-            Err(undecodable) => match condition.check(&CausalContext::new(), &seen, props) {
-                Err(ObjectError::Modified) => Err(undecodable),
-                checked => Ok(checked?),
-            },
-        }
+        Ok(())
     }
 
     /// Counts the size of an object that is written. Logs a warning if an object becomes so large that reads are slow.
@@ -207,141 +166,77 @@ impl Engine {
     }
 }
 
-/// The state that the steps of one put share.
-struct ValidPut<'a> {
-    engine: &'a Engine,
-    name: &'a ObjectName,
-    props: &'a BucketProps,
-    options: WriteOptions,
-    guarantees: &'a Guarantees,
-    demand: Demand,
-    metadata: MetadataSize,
+struct PutChange {
+    content: Content,
+    /// The index entries as the client sent them. Validation moves them into the content.
+    indexes: Vec<(Bytes, Option<Bytes>)>,
+    condition: PutCondition,
     /// Whether the put replaces all stored values, because its preconditions take the place of a context.
     replaces_all: bool,
+    metadata: MetadataSize,
 }
 
-impl<'a> ValidPut<'a> {
-    /// Runs the checks that need no lock on the object.
-    async fn validate(
-        engine: &'a Engine,
-        name: &'a ObjectName,
-        props: &'a BucketProps,
-        request: PutRequest,
-        replaces_all: bool,
-        guarantees: &'a Guarantees,
-        receipt: &mut Receipt,
-    ) -> Result<(Self, Put), EngineError> {
-        let PutRequest { mut content, indexes, context, condition, options, .. } = request;
-        let condition = if replaces_all { PutCondition::default() } else { condition };
-        // Riak first checks the condition, with a separate read (`riak-behaviour.md#put`). So if this read fails, the
-        // client gets its error, even if the put has another fault too. For `if_none_match`, a failed read means that
-        // there is no object.
-        let read = ReadOptions { n_val: options.n_val, ..ReadOptions::default() }.check(props);
-        if condition.if_not_modified && !condition.if_none_match {
-            read?;
+impl PutChange {
+    /// Checks the condition of an invalid put. Riak checks the condition first, with a separate read, so the client gets
+    /// that error (`riak-behaviour.md#put`).
+    async fn check_condition(&self, write: &mut Write<'_>, receipt: &mut Receipt) -> Result<(), EngineError> {
+        if check_read(write).is_err() || write.props.is_consistent() {
+            return Ok(());
         }
-        let context = context.unwrap_or_default();
-        let context = match engine.check_put(name, props, &mut content, indexes, &context, options) {
-            Ok(context) => context,
-            Err(refusal) => {
-                if read.is_ok() && !props.is_consistent() {
-                    // This needs no permit, because nothing will be written.
-                    Box::pin(engine.check_condition(name, props, &context, condition, receipt)).await?;
-                }
-                return Err(refusal);
-            }
-        };
-        let is_conditional = condition.if_none_match || condition.if_not_modified || guarantees.is_conditional();
-        let demand = engine.inner.demand(options.level(&engine.inner, props), options.timeout);
-        let demand = Demand { is_conditional, ..demand };
-        let metadata = MetadataSize::of(name, &content, &content.indexes);
-        let valid = Self { engine, name, props, options, guarantees, demand, metadata, replaces_all };
-        Ok((valid, Put { content, context, condition }))
-    }
-
-    /// Runs the steps that may wait for other datacenters before the object is locked.
-    async fn prepare_remote(
-        &mut self,
-        datacenters: &'a dyn OtherDatacenters,
-        context: &mut CausalContext,
-    ) -> Result<Box<RemoteSteps<'a>>, EngineError> {
-        *context = datacenters.fetch_replaced(self.name, Some(context.clone()), self.demand).await?;
-        RemoteSteps::begin(datacenters, self.name, self.props, self.options, &mut self.demand).await
-    }
-
-    /// Waits for write memory and the object's lock. A large put first queues behind other large writes.
-    async fn admit(&self, content: &Content) -> Result<(Turn, ObjectPermit<'a>), EngineError> {
-        let (inner, MetadataSize { elements, names_bytes }) = (&self.engine.inner, self.metadata);
-        let is_large = content.value.len().max(names_bytes) > LARGE_BYTES_MIN || elements > LARGE_ELEMENTS_MIN;
-        let turn = inner.large.permit(is_large, names_bytes, self.demand.timeout).await?;
-        let size_bytes = object_size::content_bytes(content).saturating_add(names_bytes);
-        Ok((turn, inner.permit(self.name, self.props, size_bytes, self.demand).await?))
-    }
-
-    /// Commits the value together with the idempotency key, or returns the precondition that failed.
-    async fn write(
-        &self,
-        put: Put,
-        turn: Turn,
-        mut reservation: Once<'_>,
-        receipt: &mut Receipt,
-    ) -> Result<Option<Unmet>, EngineError> {
-        let Self { engine, name, props, demand, .. } = *self;
-        let mut unmet = None;
-        let resolve = |seen: LiveCells| {
-            let is_stale = || props.is_consistent() && put.condition.check(&put.context, &seen, props).is_err();
-            unmet = engine
-                .unmet(name, props, &seen, self.guarantees, false)?
-                .or_else(|| is_stale().then_some(Unmet::Stale));
-            if unmet.is_some() { Ok(None) } else { self.resolve(put, &seen).map(Some) }
-        };
-        let (inner, race, attempt) = (&engine.inner, engine.race(name, props), reservation.attempt());
-        let written =
-            turn.run(pin!(inner.overwrite(name, Selection::values(), demand, attempt, receipt, resolve))).await;
-        drop(reservation);
-        if let Some(race) = race {
-            Box::pin(race.end(written.as_ref().copied(), demand)).await;
+        write.translate_contexts(receipt).await?;
+        let seen = write.engine.inner.inspect_unexpired(write.name, write.props, receipt).await?.0.values.cells;
+        let decoded = write.decode_context();
+        let checked = self.condition.check(&write.context.take().unwrap_or_default(), &seen, write.props);
+        // A malformed context is an error only if the condition needs the context.
+        if let Err(ObjectError::Modified) = checked {
+            decoded?;
         }
-        written.map_err(|error| self.options.failure(props, error))?;
-        Ok(unmet)
+        Ok(checked?)
+    }
+}
+
+/// Checks the quorums of the read with which Riak would check the condition.
+fn check_read(write: &Write<'_>) -> Result<(), EngineError> {
+    Ok(ReadOptions { n_val: write.options.n_val, ..ReadOptions::default() }.check(write.props)?)
+}
+
+impl Change for PutChange {
+    fn validate(&mut self, write: &mut Write<'_>) -> Result<(), EngineError> {
+        // For `if_none_match`, a failed read means that there is no object.
+        if self.condition.if_not_modified && !self.condition.if_none_match {
+            check_read(write)?;
+        }
+        let indexes = mem::take(&mut self.indexes);
+        write.engine.check_put(write.name, write.props, &mut self.content, indexes, *write.options)?;
+        self.metadata = MetadataSize::of(write.name, &self.content, &self.content.indexes);
+        write.decode_context()
     }
 
-    /// Assigns a dot to the value, and computes its delta from the cells that were read.
-    fn resolve(&self, mut put: Put, seen: &LiveCells) -> Result<Delta, EngineError> {
-        let inner = &self.engine.inner;
-        let dot = inner.clock.draw()?;
-        put.content.modified = inner.clock.wall();
-        if self.replaces_all {
-            put.context = object::context_of(seen);
+    fn size(&self) -> Size {
+        let MetadataSize { elements, names_bytes } = self.metadata;
+        let is_large = self.content.value.len().max(names_bytes) > LARGE_BYTES_MIN || elements > LARGE_ELEMENTS_MIN;
+        Size { content_bytes: object_size::content_bytes(&self.content), names_bytes, is_large }
+    }
+
+    fn resolve(&mut self, write: &Write<'_>, seen: LiveCells) -> Result<Resolution, EngineError> {
+        if let Some(unmet) = write.unmet(&seen)? {
+            return Ok(Err(unmet));
         }
-        let may_lag = self.engine.datacenters().is_some();
-        let written = put.resolve_with(seen, dot, self.props, inner.options.object_limits, may_lag)?;
+        let Write { engine, name, props, .. } = *write;
+        let dot = engine.inner.clock.draw()?;
+        self.content.modified = engine.inner.clock.wall();
+        let context =
+            if self.replaces_all { object::context_of(&seen) } else { write.context.clone().unwrap_or_default() };
+        let put = Put { content: mem::take(&mut self.content), context, condition: self.condition };
+        let may_lag = engine.datacenters().is_some();
+        let written = put.resolve_with(&seen, dot, props, engine.inner.options.object_limits, may_lag)?;
         if self.metadata.elements > 0 && written.siblings > 1 {
             // One read or delete handles the metadata of all siblings.
-            let kept = written.kept(seen).map(|kept| MetadataSize::of(self.name, kept, &kept.indexes));
-            self.engine.metadata_limits().check(kept.fold(self.metadata, |sum, size| sum + size))?;
+            let kept = written.kept(&seen).map(|kept| MetadataSize::of(name, kept, &kept.indexes));
+            engine.metadata_limits().check(kept.fold(self.metadata, |sum, size| sum + size))?;
         }
-        self.engine.note_size(self.name, &written);
+        engine.note_size(name, &written);
         count_entries(&written);
-        Ok(written.delta)
-    }
-
-    /// Reads the object. If no read memory is free, the lock is released before waiting for it.
-    async fn read_result(
-        &self,
-        permit: Option<ObjectPermit<'a>>,
-        sink: Option<&mut (dyn ValueSink + Send)>,
-        receipt: &mut Receipt,
-    ) -> Result<ObjectView, EngineError> {
-        let Self { engine, name, props, demand, .. } = *self;
-        engine.inner.hurry(receipt);
-        let seen = engine.inner.read_values(name, &Expiry::off(), demand, receipt).await;
-        drop(permit);
-        let seen = match unhurried(seen, demand, receipt)? {
-            Some(seen) => seen,
-            None => engine.inner.read_values(name, &Expiry::off(), demand, receipt).await?,
-        };
-        engine.notice_tombstones(name, &seen.cells);
-        engine.view(name, props, seen, sink, demand, receipt).await
+        Ok(Ok(Some(written.delta)))
     }
 }

@@ -67,7 +67,7 @@ impl Engine {
         }
         for content in &mut siblings {
             let indexes = mem::take(&mut content.indexes).into_iter().map(|(name, term)| (name, Some(term))).collect();
-            self.check_put(&name, &props, content, indexes, &[], WriteOptions::default())?;
+            self.check_put(&name, &props, content, indexes, WriteOptions::default())?;
         }
         let metadata = siblings.iter().map(|content| MetadataSize::of(&name, content, &content.indexes));
         metadata.reduce(|sum, size| sum + size).map_or(Ok(()), |sum| self.metadata_limits().check(sum))?;

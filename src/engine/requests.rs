@@ -25,16 +25,8 @@ pub(crate) struct Guarantees {
     pub(crate) is_retry: bool,
     /// Whether an update may remove what is not there. Its removals then create neither the object nor any field.
     pub(crate) ignores_absent: bool,
-    /// Whether an update with a mistaken [dotted name](crate::domain::datatype::dotted) is refused.
-    pub(crate) checks_dotted_names: bool,
     /// Whether a put without a context replaces the state that its preconditions name.
     pub(crate) infers_context: bool,
-    /// Conditions on the value of a data type before an update.
-    pub(crate) conditions: Conditions,
-    /// Whether an update replaces the whole value. Its context, if it has one, must then be current.
-    pub(crate) replaces_value: bool,
-    /// The expiry time that a replacement repeats from a read. The replacement is refused if the client has edited it.
-    pub(crate) expires_at: Option<Duration>,
     /// Whether an update without a sink returns an [`UpdatedObject`](super::UpdatedObject).
     pub(crate) returns_object: bool,
 }
@@ -43,6 +35,26 @@ impl Guarantees {
     #[inline]
     pub(super) fn is_conditional(&self) -> bool {
         !self.preconditions.is_empty() || self.if_context.is_some()
+    }
+}
+
+/// What a client can demand of an update, in addition to the guarantees of any write.
+#[derive(Debug, Default)]
+pub(crate) struct UpdateGuarantees {
+    pub(crate) write: Guarantees,
+    /// Whether an update with a mistaken [dotted name](crate::domain::datatype::dotted) is refused.
+    pub(crate) checks_dotted_names: bool,
+    /// Conditions on the value of a data type before an update.
+    pub(crate) conditions: Conditions,
+    /// Whether an update replaces the whole value. Its context, if it has one, must then be current.
+    pub(crate) replaces_value: bool,
+    /// The expiry time that a replacement repeats from a read. The replacement is refused if the client has edited it.
+    pub(crate) expires_at: Option<Duration>,
+}
+
+impl From<Guarantees> for UpdateGuarantees {
+    fn from(write: Guarantees) -> Self {
+        Self { write, ..Self::default() }
     }
 }
 

@@ -1,18 +1,16 @@
-//! Applies an update to a counter, set, map or HyperLogLog. [`Engine::update_with`] lists the steps in order.
+//! Applies an update to a counter, set, map or HyperLogLog.
 
-use std::pin::pin;
+use std::mem;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 
-use super::datacenters::RemoteSteps;
+use super::coordinator::{Change, Coordinator, Ending, Kind, Resolution, Size, Write};
 use super::datatypes::DataTypeBucket;
-use super::idempotency::Once;
-use super::import::riak_contexts::Use;
-use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN, Turn};
-use super::reads::{send_value, unhurried};
-use super::replicas::nonzero;
-use super::{Engine, EngineError, Guarantees, ObjectPermit, WriteOptions, check_hooks};
+use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
+use super::reads::send_value;
+use super::{Engine, EngineError, UpdateGuarantees, WriteOptions, check_hooks};
 use crate::domain::cell::{CellKey, Element, Path};
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::dotted::{self, DottedField};
@@ -23,9 +21,8 @@ use crate::domain::delta::Delta;
 use crate::domain::expiry::Expiry;
 use crate::domain::key::ObjectName;
 use crate::domain::precondition::Unmet;
-use crate::domain::props::BucketProps;
 use crate::domain::selection::{LiveCells, Selection};
-use crate::store::{Demand, OpenObject, OtherDatacenters};
+use crate::store::OpenObject;
 use crate::support::budget::Allowance;
 use crate::support::receipt::{Cause, Receipt};
 use crate::support::telemetry::operation::Operation as Timed;
@@ -75,60 +72,42 @@ impl Engine {
         &self,
         name: &ObjectName,
         bucket: &DataTypeBucket,
-        Update { mut operation, context, options }: Update,
-        guarantees: &Guarantees,
+        Update { operation, context, options }: Update,
+        guarantees: &UpdateGuarantees,
         sink: Option<&mut (dyn ValueSink + Send)>,
         receipt: &mut Receipt,
     ) -> Result<UpdateOutcome, EngineError> {
         let data_type = bucket.check_accepts(&operation)?;
         let _timer = tally::begin(timed_update(data_type));
-        let mut update = ValidUpdate::validate(self, name, &bucket.props, &operation, &options, guarantees)?;
         // Only data types with removes use a context.
         let context = context.filter(|bytes| data_type.has_context() && !bytes.is_empty());
+        let key = guarantees.write.keyed(name, Some(guarantees), |hash| hash.update(&operation).optional(&context));
+        let mut update =
+            UpdateChange { operation, guarantees, elements: 0, names_bytes: 0, dotted: Vec::new(), edit_memory: None };
+        let kind = if guarantees.replaces_value { Kind::Replace } else { Kind::Update };
+        let mut write = Write::new(self, kind, name, &bucket.props, context, &options, &guarantees.write);
+        write.demand.is_conditional |= update.is_exclusive();
 
-        let keyed = guarantees.keyed(name, |hash| hash.update(&operation).optional(&context));
-        let is_conditional = update.demand.is_conditional;
-        let mut reservation =
-            self.inner.once(keyed, (update.props, guarantees), options.timeout, is_conditional, receipt).await?;
-        if reservation.is_repeated() {
-            self.inner.replicate_retry(name, update.props, options).await?;
-            return update.answer_retry(sink, receipt).await;
+        let mut coordinator = Coordinator::default();
+        match coordinator.run(&mut write, &mut update, key, receipt).await? {
+            Ending::Written | Ending::Unchanged => {}
+            Ending::Replayed => return answer_retry(&write, data_type, sink, receipt).await,
+            Ending::Unmet(unmet) => return Ok(UpdateOutcome::Unmet(*unmet)),
+            Ending::Invalid(error) => return Err(*error),
         }
-        let context = if context.is_some() { update.decode_context(context, receipt).await? } else { None };
-        if guarantees.replaces_value {
-            Box::pin(update.prepare_edit()).await?;
-        }
-        let remote = match self.datacenters() {
-            Some(datacenters) => Some(Box::pin(update.prepare_remote(datacenters, context.as_ref())).await?),
-            None => None,
-        };
-        let (permit, _sync_on_return) = loop {
-            let (turn, permit) = update.admit(&operation).await?;
-            let sync_on_return = self.inner.sync_on_write(update.props, guarantees.sync_on_write, receipt);
-            // Pinning the large future here avoids moving it.
-            let written = turn.run(pin!(update.write(operation, context.as_ref(), &mut reservation, receipt))).await?;
-            match written {
-                Written::Done => break (permit, sync_on_return),
-                Written::Unmet(unmet) => return Ok(UpdateOutcome::Unmet(unmet)),
-                Written::Expired(unapplied) => (operation, update.assumes_alive) = (*unapplied, false),
-            }
-        };
-        drop(reservation);
-        let mut permit = Some(permit);
-        if let Some(mut remote) = remote {
-            remote.finish(&mut permit).await?;
-        }
-        if sink.is_none() && !guarantees.returns_object {
+        if sink.is_none() && !guarantees.write.returns_object {
             return Ok(UpdateOutcome::Applied);
         }
-        update.edit_memory = None;
-        let object = match update.open_result(permit, receipt).await? {
+        drop(update);
+        self.inner.hurry(receipt);
+        let opened = self.inner.open_expiring(name, &write.expiry, write.demand, receipt).await;
+        let object = match coordinator.unlock_after(opened, &write, receipt)? {
             Some(object) => object,
             None if sink.is_none() => return Ok(UpdateOutcome::Applied),
-            None => self.inner.open_whole(name, update.demand, receipt).await?,
+            None => self.inner.open_whole(name, write.demand, receipt).await?,
         };
         let Some(sink) = sink else {
-            return Ok(UpdateOutcome::AppliedAndOpened(UpdatedObject(Box::new((object, update.expiry)))));
+            return Ok(UpdateOutcome::AppliedAndOpened(UpdatedObject(Box::new((object, write.expiry)))));
         };
         send_value(data_type, object.pages, sink, &mut receipt.memory).await.map(UpdateOutcome::AppliedAndRead)
     }
@@ -147,350 +126,198 @@ impl Engine {
         sink: Option<&mut (dyn ValueSink + Send)>,
         receipt: &mut Receipt,
     ) -> Result<Option<CausalContext>, EngineError> {
-        let outcome = self.update_with(name, bucket, update, &Guarantees::default(), sink, receipt).await?;
+        let outcome = self.update_with(name, bucket, update, &UpdateGuarantees::default(), sink, receipt).await?;
         // The default guarantees have no precondition that could fail.
         Ok(outcome.into_result().unwrap_or_default())
     }
 }
 
-enum Written {
-    Done,
-    Unmet(Unmet),
-    /// The map may have expired, so the operation was not applied.
-    Expired(Box<Operation>),
+/// Answers a request that was already applied. The sink receives the current value.
+async fn answer_retry(
+    write: &Write<'_>,
+    data_type: DataType,
+    sink: Option<&mut (dyn ValueSink + Send)>,
+    receipt: &mut Receipt,
+) -> Result<UpdateOutcome, EngineError> {
+    let Some(sink) = sink else { return Ok(UpdateOutcome::Applied) };
+    let object = write.engine.inner.open_expiring(write.name, &write.expiry, write.demand, receipt).await?;
+    if write.engine.inner.has_expired(&write.expiry, &object.values) {
+        Folder::new(data_type, sink).finish().map_err(|Full| EngineError::ValueTooLarge)?;
+        return Ok(UpdateOutcome::Applied);
+    }
+    send_value(data_type, object.pages, sink, &mut receipt.memory).await.map(UpdateOutcome::AppliedAndRead)
 }
 
-/// The state that the steps of one update share.
-struct ValidUpdate<'a> {
-    engine: &'a Engine,
-    name: &'a ObjectName,
-    props: &'a BucketProps,
-    data_type: DataType,
-    options: &'a WriteOptions,
-    guarantees: &'a Guarantees,
-    demand: Demand,
-    expiry: Expiry,
-    /// Set while the map's deadline is checked in the update's own read, which saves a separate one.
-    assumes_alive: bool,
+struct UpdateChange<'a> {
+    operation: Operation,
+    guarantees: &'a UpdateGuarantees,
     /// The number of members and fields in the operation.
     elements: usize,
-    /// The total size of the field paths, which the store repeats for each cell.
     names_bytes: usize,
+    dotted: Vec<DottedField>,
     /// Set if a replacement reads the whole map, and writes only the difference.
     edit_memory: Option<Box<Allowance>>,
 }
 
-impl<'a> ValidUpdate<'a> {
-    /// Runs the checks that do not need the stored object.
-    fn validate(
-        engine: &'a Engine,
-        name: &'a ObjectName,
-        props: &'a BucketProps,
-        operation: &Operation,
-        options: &'a WriteOptions,
-        guarantees: &'a Guarantees,
-    ) -> Result<Self, EngineError> {
-        options.check(props)?;
-        check_hooks(props)?;
-        engine.inner.check_name(name)?;
-        let (elements, names_bytes) = engine.inner.options.update_limits.measure(operation)?;
-        // The write depends on the cells that were read, so the read and write quorums must overlap.
-        let demand =
-            engine.inner.demand(options.level(&engine.inner, props).at_least_majority(), nonzero(options.timeout));
-        // Concurrent replacements must exclude each other too, because merging them would add up their counters.
-        let is_exclusive = !guarantees.conditions.is_empty() || guarantees.replaces_value;
-        if is_exclusive {
-            engine.check_consistency()?;
+impl Change for UpdateChange<'_> {
+    fn validate(&mut self, write: &mut Write<'_>) -> Result<(), EngineError> {
+        let inner = &write.engine.inner;
+        write.options.check(write.props)?;
+        check_hooks(write.props)?;
+        inner.check_name(write.name)?;
+        (self.elements, self.names_bytes) = inner.options.update_limits.measure(&self.operation)?;
+        if self.is_exclusive() {
+            write.engine.check_consistency()?;
         }
-        let demand = Demand { is_conditional: is_exclusive || guarantees.is_conditional(), ..demand };
-        let data_type = operation.data_type();
-        let expiry = engine.inner.expiry(props);
-        let assumes_alive = expiry.register().is_some();
-        if assumes_alive {
-            engine.inner.note_deadline(props, expiry.check_operation(operation)?);
+        if write.expiry.register().is_some() {
+            inner.note_deadline(write.props, write.expiry.check_operation(&self.operation)?);
         }
-        Ok(Self {
-            engine,
-            name,
-            props,
-            data_type,
-            options,
-            guarantees,
-            demand,
-            expiry,
-            assumes_alive,
-            elements,
-            names_bytes,
-            edit_memory: None,
-        })
+        write.decode_context()?;
+        if self.guarantees.checks_dotted_names {
+            // A replacement may create any field.
+            let operation = (!self.guarantees.replaces_value).then_some(&self.operation);
+            let may_remove_absent = write.context.is_some() || write.guarantees.ignores_absent;
+            self.dotted = dotted::fields(operation, may_remove_absent, &self.guarantees.conditions);
+        }
+        Ok(())
     }
 
-    /// Answers a request that was already applied. The sink receives the current value.
-    async fn answer_retry(
-        &self,
-        sink: Option<&mut (dyn ValueSink + Send)>,
-        receipt: &mut Receipt,
-    ) -> Result<UpdateOutcome, EngineError> {
-        let Some(sink) = sink else { return Ok(UpdateOutcome::Applied) };
-        let object = self.engine.inner.open_expiring(self.name, &self.expiry, self.demand, receipt).await?;
-        if self.engine.inner.has_expired(&self.expiry, &object.values) {
-            Folder::new(self.data_type, sink).finish().map_err(|Full| EngineError::ValueTooLarge)?;
-            return Ok(UpdateOutcome::Applied);
-        }
-        send_value(self.data_type, object.pages, sink, &mut receipt.memory).await.map(UpdateOutcome::AppliedAndRead)
+    fn prepare<'a>(&'a mut self, write: &'a Write<'_>) -> Option<BoxFuture<'a, Result<(), EngineError>>> {
+        self.guarantees.replaces_value.then(|| Box::pin(self.prepare_edit(write)) as _)
     }
 
-    /// Decodes the client's causal context. For an imported object, the context may have been issued by Riak.
-    async fn decode_context(
-        &self,
-        mut context: Option<Bytes>,
-        receipt: &mut Receipt,
-    ) -> Result<Option<CausalContext>, EngineError> {
-        self.engine.inner.adopt(self.name, &mut context, Use::DataType, receipt).await?;
-        context.map(|bytes| self.engine.inner.context(self.name, &bytes)).transpose()
+    fn size(&self) -> Size {
+        let is_large = self.elements > LARGE_ELEMENTS_MIN || self.names_bytes > LARGE_BYTES_MIN;
+        Size { content_bytes: self.operation.size_bytes(), names_bytes: self.names_bytes, is_large }
+    }
+
+    fn selections(&self, write: &Write<'_>) -> Vec<Selection> {
+        let UpdateGuarantees { conditions, replaces_value, .. } = self.guarantees;
+        let mut selections = match replaces_value {
+            true => Vec::from_iter(self.edit_memory.is_some().then(|| Selection::Subtree(Path::root()))),
+            false => self.operation.plan(write.context.is_some()),
+        };
+        let needs_object = self.needs_object();
+        if write.guarantees.is_conditional() || *replaces_value || needs_object {
+            selections.extend(Selection::values());
+        } else if !write.engine.inner.store.has_eager_tombstones() {
+            selections.retain(|selection| *selection != Selection::Siblings);
+        }
+        if write.demand.is_conditional || needs_object || !self.dotted.is_empty() {
+            selections.extend(self.dotted.iter().flat_map(|it| [&it.field, &it.map]).map(presence).map(Selection::Key));
+            conditions.plan(&mut selections);
+            selections.sort();
+            selections.dedup();
+        }
+        selections
+    }
+
+    fn resolve(&mut self, write: &Write<'_>, seen: LiveCells) -> Result<Resolution, EngineError> {
+        if let Some(unmet) = self.unmet(write, &seen)? {
+            return Ok(Err(unmet));
+        }
+        if self.needs_object() && seen.data_type_clock().is_empty() {
+            return self.delta_on_missing(write).map(Ok);
+        }
+        let mut delta = self.delta(write, seen)?;
+        if self.guarantees.replaces_value {
+            write.engine.mark_replacement(&mut delta);
+        }
+        Ok(Ok(Some(delta)))
+    }
+}
+
+impl UpdateChange<'_> {
+    /// Concurrent replacements must exclude each other too, because merging them would add up their counters.
+    fn is_exclusive(&self) -> bool {
+        !self.guarantees.conditions.is_empty() || self.guarantees.replaces_value
+    }
+
+    /// Removing elements from a missing object must not create the object.
+    fn needs_object(&self) -> bool {
+        self.guarantees.write.ignores_absent && self.operation.only_removes()
     }
 
     /// Reserves the memory for comparing the stored map with its replacement.
-    async fn prepare_edit(&mut self) -> Result<(), EngineError> {
-        match self.engine.inner.reserve_for_edit(self.name, self.demand).await? {
+    async fn prepare_edit(&mut self, write: &Write<'_>) -> Result<(), EngineError> {
+        match write.engine.inner.reserve_for_edit(write.name, write.demand).await? {
             Some((memory, cells)) => {
-                (self.edit_memory, self.elements) = (Some(Box::new(memory)), self.elements + cells)
+                self.edit_memory = Some(Box::new(memory));
+                self.elements += cells;
             }
-            None if self.may_rewrite() => {}
+            None if may_rewrite(write.engine) => {}
             None => return Err(Cause::MapTooLarge.error().into()),
         }
         Ok(())
     }
 
-    /// Whether a replacement may remove all fields and write them again. In a shared store, a concurrent increment by
-    /// another server would add that server's share of the old counter to the new one.
-    fn may_rewrite(&self) -> bool {
-        !self.engine.is_shared()
-    }
-
-    /// Runs the steps that may wait for other datacenters before the object is locked.
-    async fn prepare_remote(
-        &mut self,
-        datacenters: &'a dyn OtherDatacenters,
-        context: Option<&CausalContext>,
-    ) -> Result<Box<RemoteSteps<'a>>, EngineError> {
-        if let Some(context) = context {
-            datacenters.fetch_listed(self.name, context, self.demand).await?;
+    /// Returns the first precondition that does not hold. An expired object has already been removed.
+    fn unmet(&self, write: &Write<'_>, seen: &LiveCells) -> Result<Option<Unmet>, EngineError> {
+        if let Err(name) = dotted::check(&self.dotted, |path| !seen.at(&presence(path)).is_empty()) {
+            return Ok(Some(Unmet::DottedName(name)));
         }
-        RemoteSteps::begin(datacenters, self.name, self.props, *self.options, &mut self.demand).await
-    }
-
-    /// Waits for write memory and the object's lock. A large update first queues behind other large updates.
-    async fn admit(&self, operation: &Operation) -> Result<(Turn, ObjectPermit<'a>), EngineError> {
-        let inner = &self.engine.inner;
-        let is_large = self.elements > LARGE_ELEMENTS_MIN || self.names_bytes > LARGE_BYTES_MIN;
-        let turn = inner.large.permit(is_large, self.names_bytes, self.demand.timeout).await?;
-        let size_bytes = operation.size_bytes().saturating_add(self.names_bytes);
-        if self.assumes_alive || !self.expiry.is_on() {
-            return Ok((turn, inner.bare_permit(self.name, size_bytes, self.demand).await?));
+        if !write.demand.is_conditional {
+            return Ok(None);
         }
-        Ok((turn, inner.permit(self.name, self.props, size_bytes, self.demand).await?))
-    }
-
-    /// Reads the cells that the operation needs, and commits its delta together with the idempotency key. If a
-    /// precondition fails, nothing is written and the precondition is returned.
-    async fn write(
-        &self,
-        operation: Operation,
-        context: Option<&CausalContext>,
-        reservation: &mut Once<'a>,
-        receipt: &mut Receipt,
-    ) -> Result<Written, EngineError> {
-        let inner = &self.engine.inner;
-        // Removing elements from a missing object must not create the object.
-        let needs_object = self.guarantees.ignores_absent && operation.only_removes();
-        let dotted = match self.guarantees.checks_dotted_names {
-            // A replacement may create any field.
-            true => dotted::fields(
-                (!self.guarantees.replaces_value).then_some(&operation),
-                context.is_some() || self.guarantees.ignores_absent,
-                &self.guarantees.conditions,
-            ),
-            false => Vec::new(),
-        };
-        let selections = self.plan(&operation, context.is_some(), needs_object, &dotted);
-        let mut outcome = Written::Done;
-        let resolve = |seen: LiveCells| {
-            if self.assumes_alive && self.may_have_expired(&seen) {
-                outcome = Written::Expired(Box::new(operation));
-                return Ok(None);
-            }
-            if let Some(unmet) = self.unmet(context, &dotted, &seen)? {
-                outcome = Written::Unmet(unmet);
-                return Ok(None);
-            }
-            if let Some(unmet) =
-                self.guarantees.expires_at.and_then(|sent| self.check_end(sent, &operation, context, &seen))
-            {
-                outcome = Written::Unmet(unmet);
-                return Ok(None);
-            }
-            if needs_object && seen.data_type_clock().is_empty() {
-                return self.resolve_on_missing(operation, context);
-            }
-            let mut delta = self.resolve(operation, context, seen)?;
-            if self.guarantees.replaces_value {
-                self.engine.mark_replacement(&mut delta);
-            }
-            Ok(Some(delta))
-        };
-        let written = if self.guarantees.replaces_value {
-            let writing = inner.overwrite(self.name, selections, self.demand, reservation.attempt(), receipt, resolve);
-            Box::pin(writing).await
-        } else {
-            inner.update_once(self.name, selections, self.demand, reservation.attempt(), receipt, resolve).await
-        };
-        let is_written = written.map_err(|error| self.options.failure(self.props, error))?;
-        if !is_written && matches!(outcome, Written::Done) {
-            // An update that changed nothing still uses its key, so that a retry cannot change anything either.
-            Box::pin(inner.use_key(reservation, receipt)).await?;
+        let is_outdated = |context| !overwrite::is_unchanged(context, seen);
+        if self.guarantees.replaces_value && write.context.as_ref().is_some_and(is_outdated) {
+            return Ok(Some(Unmet::Changed));
         }
-        Ok(outcome)
+        let unmet = write.unmet(seen)?.or_else(|| self.guarantees.conditions.check(seen).err().map(Unmet::Condition));
+        Ok(unmet.or_else(|| self.check_end(write, seen)))
     }
 
     /// Checks that the client has not edited the expiry time that it read, unless it also assigns that deadline.
-    #[cold]
-    fn check_end(
-        &self,
-        sent: Duration,
-        operation: &Operation,
-        context: Option<&CausalContext>,
-        seen: &LiveCells,
-    ) -> Option<Unmet> {
+    fn check_end(&self, Write { context, expiry, .. }: &Write<'_>, seen: &LiveCells) -> Option<Unmet> {
+        let sent = self.guarantees.expires_at?;
         // Only this map's context shows that the time was read from this map. Any other context decodes as empty.
-        context.filter(|context| !context.is_empty())?;
+        context.as_ref().filter(|context| !context.is_empty())?;
         let is_sent = |end: Duration| end.as_millis() == sent.as_millis();
-        if is_sent(self.expiry.end(seen)?) || self.expiry.check_operation(operation).ok().flatten().is_some_and(is_sent)
-        {
+        if is_sent(expiry.end(seen)?) || expiry.check_operation(&self.operation).ok().flatten().is_some_and(is_sent) {
             return None;
         }
-        Some(if self.expiry.map_deadline(seen.all()).is_some() { Unmet::EditedExpiry } else { Unmet::OtherTtl })
-    }
-
-    /// Without a TTL, the register alone shows that a map is alive.
-    fn may_have_expired(&self, seen: &LiveCells) -> bool {
-        let expiry = &self.expiry;
-        self.engine.inner.has_passed(if expiry.ttl.is_some() {
-            expiry.end(seen)
-        } else {
-            expiry.map_deadline(seen.all())
-        })
-    }
-
-    /// Selects the cells to read.
-    fn plan(
-        &self,
-        operation: &Operation,
-        has_context: bool,
-        needs_object: bool,
-        dotted: &[DottedField],
-    ) -> Vec<Selection> {
-        let Guarantees { conditions, replaces_value, .. } = self.guarantees;
-        let mut selections = match replaces_value {
-            true => Vec::from_iter(self.edit_memory.is_some().then(|| Selection::Subtree(Path::root()))),
-            false => operation.plan(has_context),
-        };
-        let needs_values = needs_object || (self.assumes_alive && self.expiry.ttl.is_some());
-        if self.guarantees.is_conditional() || *replaces_value || needs_values {
-            selections.extend(Selection::values());
-        } else if !self.engine.inner.store.has_eager_tombstones() {
-            selections.retain(|selection| *selection != Selection::Siblings);
-        }
-        if self.demand.is_conditional || needs_values || !dotted.is_empty() {
-            selections.extend(dotted.iter().flat_map(|it| [&it.field, &it.map]).map(presence).map(Selection::Key));
-            conditions.plan(&mut selections);
-            selections.sort();
-            selections.dedup();
-        }
-        if let Some(register) = self.expiry.register().cloned().map(Selection::Key)
-            && let Err(at) = selections.binary_search(&register)
-        {
-            selections.insert(at, register);
-        }
-        selections
-    }
-
-    /// Returns the first precondition that does not hold. An expired object has already been removed.
-    fn unmet(
-        &self,
-        context: Option<&CausalContext>,
-        dotted: &[DottedField],
-        seen: &LiveCells,
-    ) -> Result<Option<Unmet>, EngineError> {
-        if let Err(name) = dotted::check(dotted, |path| !seen.at(&presence(path)).is_empty()) {
-            return Ok(Some(Unmet::DottedName(name)));
-        }
-        if !self.demand.is_conditional {
-            return Ok(None);
-        }
-        if self.guarantees.replaces_value && context.is_some_and(|context| !overwrite::is_unchanged(context, seen)) {
-            return Ok(Some(Unmet::Changed));
-        }
-        let unmet = self.engine.unmet(self.name, self.props, seen, self.guarantees, false)?;
-        Ok(unmet.or_else(|| self.guarantees.conditions.check(seen).err().map(Unmet::Condition)))
+        Some(if expiry.map_deadline(seen.all()).is_some() { Unmet::EditedExpiry } else { Unmet::OtherTtl })
     }
 
     /// Resolves removals from a missing object. The context may cover writes that are still on their way from another
     /// datacenter, so in that case the floors are written.
     #[cold]
-    fn resolve_on_missing(
-        &self,
-        operation: Operation,
-        context: Option<&CausalContext>,
-    ) -> Result<Option<Delta>, EngineError> {
-        if context.is_none() || self.engine.datacenters().is_none() {
+    fn delta_on_missing(&mut self, write: &Write<'_>) -> Result<Option<Delta>, EngineError> {
+        if write.context.is_none() || write.engine.datacenters().is_none() {
             return Ok(None);
         }
-        let delta = Delta { puts: Vec::new(), ..self.resolve(operation, context, LiveCells::default())? };
+        let delta = Delta { puts: Vec::new(), ..self.delta(write, LiveCells::default())? };
         Ok(Some(delta).filter(|delta| !delta.is_empty()))
     }
 
-    /// Assigns a dot to the operation, and computes its delta from the cells that were read.
-    fn resolve(
-        &self,
-        operation: Operation,
-        context: Option<&CausalContext>,
-        seen: LiveCells,
-    ) -> Result<Delta, EngineError> {
-        let dot = self.engine.inner.clock.draw()?;
+    /// Consumes the operation, assigns a dot to it, and computes its delta from the cells that were read.
+    fn delta(&mut self, write: &Write<'_>, seen: LiveCells) -> Result<Delta, EngineError> {
+        let operation = mem::replace(&mut self.operation, Operation::Counter(0));
+        let dot = write.engine.inner.clock.draw()?;
         // A register assignment must also replace a value from a server whose clock is ahead.
         let assigned = dot.time.max(seen.after_assignments());
-        let request = Request { dot, assigned, context, hll_precision: self.props.hll_precision() };
+        let request =
+            Request { dot, assigned, context: write.context.as_ref(), hll_precision: write.props.hll_precision() };
         if self.edit_memory.is_some() {
             let edit = overwrite::edit(&operation, &seen).map_err(EngineError::from);
-            let limits = self.engine.inner.options.update_limits;
+            let limits = write.engine.inner.options.update_limits;
             match edit.and_then(|edit| Ok(limits.check(&edit).map(|_| edit)?)) {
                 Ok(edit) => return Ok(resolve_with(edit, Request { context: None, ..request }, seen, true)?),
-                Err(error) if !self.may_rewrite() => return Err(error),
+                Err(error) if !may_rewrite(write.engine) => return Err(error),
                 Err(_) => {}
             }
         }
         if self.guarantees.replaces_value {
             return Ok(overwrite::resolve(operation, request, &seen)?);
         }
-        Ok(resolve_with(operation, request, seen, self.guarantees.ignores_absent)?)
+        Ok(resolve_with(operation, request, seen, write.guarantees.ignores_absent)?)
     }
+}
 
-    /// Opens the updated object for reading.
-    ///
-    /// If the caller still has the lock, the value contains no later update. A lock holder must not wait for read
-    /// memory, though. If none is free, this returns `None`.
-    async fn open_result(
-        &self,
-        permit: Option<ObjectPermit<'a>>,
-        receipt: &mut Receipt,
-    ) -> Result<Option<OpenObject>, EngineError> {
-        let inner = &self.engine.inner;
-        inner.hurry(receipt);
-        let opened = inner.open_expiring(self.name, &self.expiry, self.demand, receipt).await;
-        drop(permit);
-        Ok(unhurried(opened, self.demand, receipt)?)
-    }
+/// Whether a replacement may remove all fields and write them again. In a shared store, a concurrent increment by
+/// another server would add that server's share of the old counter to the new one.
+fn may_rewrite(engine: &Engine) -> bool {
+    !engine.is_shared()
 }
 
 fn presence(path: &Path) -> CellKey {

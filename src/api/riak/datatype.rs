@@ -7,7 +7,9 @@ use crate::domain::context::{CausalContext, ObjectIdentity};
 use crate::domain::datatype::{DataType, Operation};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::precondition::Unmet;
-use crate::engine::{DataTypeBucket, Engine, EngineError, Fetched, Guarantees, ReadOptions, Update, WriteOptions};
+use crate::engine::{
+    DataTypeBucket, Engine, EngineError, Fetched, ReadOptions, Update, UpdateGuarantees, WriteOptions,
+};
 use crate::support::receipt::Receipt;
 
 /// Finds the bucket of a request. It must keep siblings, but a counter of the default type can be read without them.
@@ -39,7 +41,7 @@ pub(crate) async fn increment(
     name: &ObjectName,
     bucket: &DataTypeBucket,
     amount: i64,
-    (options, guarantees): (WriteOptions, &Guarantees),
+    (options, guarantees): (WriteOptions, &UpdateGuarantees),
     return_value: bool,
     receipt: &mut Receipt,
 ) -> Result<Result<Option<i64>, Unmet>, EngineError> {

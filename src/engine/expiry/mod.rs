@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::clock::{WallClock, wall_clock};
-use super::{Engine, EngineError, Inner, ObjectPermit};
+use super::{Engine, EngineError, Inner};
 use crate::domain::delta::Delta;
 use crate::domain::dot::Time;
 use crate::domain::expiry::{self, Expiry};
@@ -16,7 +16,7 @@ use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::props::BucketProps;
 use crate::domain::selection::LiveCells;
 use crate::store::{Demand, ObjectState, Seen};
-use crate::support::receipt::{Cause, Receipt, StoreError};
+use crate::support::receipt::{Receipt, StoreError};
 
 /// How an engine lets objects expire. By default, only the properties of a bucket make them.
 #[derive(Clone)]
@@ -114,68 +114,6 @@ impl Inner {
         let end = by_deadline.unwrap_or_else(|| expiry.end(&state.values.cells));
         let has_passed = had_passed.unwrap_or_else(|| self.has_passed(end));
         Ok(if has_passed { (ObjectState { values: Seen::default(), ..state }, None) } else { (state, end) })
-    }
-
-    /// Takes the [permit](Self::bare_permit) for a write, and removes the object if it has expired. So the write finds
-    /// nothing of it.
-    ///
-    /// # Errors
-    /// [`EngineError::Timeout`], or a failure of the store.
-    pub(super) async fn permit(
-        &self,
-        name: &ObjectName,
-        props: &BucketProps,
-        brought_bytes: usize,
-        demand: Demand,
-    ) -> Result<ObjectPermit<'_>, EngineError> {
-        let permit = self.bare_permit(name, brought_bytes, demand).await?;
-        let expiry = self.expiry(props);
-        if !expiry.is_on() {
-            return Ok(permit);
-        }
-        // An update would vanish with an expired map that stays, and a new sibling would revive an expired value.
-        let must_remove = demand.is_conditional || (expiry.has_deadlines() && props.keeps_siblings());
-        // The future is large, and most writes do not need it.
-        Box::pin(async move {
-            let (mut permit, mut consulted) = (permit, Time::default());
-            // A server whose clock is behind may still be updating the map. The first attempt has not consulted other
-            // datacenters, so it cannot remove the map if there are any.
-            let may_wait = demand.is_conditional || self.store.abilities().datacenters.is_none();
-            let is_conditional = may_wait && self.must_claim_to_remove(&expiry);
-            let mut removal = Demand { is_conditional, ..demand };
-            while !self.remove_expired(name, (&expiry, Duration::ZERO), consulted, removal).await? {
-                drop(permit);
-                consulted = self.clock.now();
-                let outcome = self.consult_datacenters(name).await;
-                removal.is_conditional = self.must_claim_to_remove(&expiry);
-                permit =
-                    self.bare_permit(name, brought_bytes, if demand.is_conditional { demand } else { removal }).await?;
-                match outcome {
-                    // The unreachable datacenter may have renewed the object, so it stays.
-                    Err(error) if !must_remove && Cause::of(&error) == Some(Cause::DatacenterUnreachable) => {
-                        break;
-                    }
-                    outcome => outcome?,
-                }
-                if removal.is_conditional && !demand.is_conditional {
-                    // The request that had the previous turn may have removed the map.
-                    if self.remove_expired(name, (&expiry, Duration::ZERO), Time::default(), demand).await? {
-                        break;
-                    }
-                    permit = self.claim_for_removal(permit, name, &expiry, demand).await?;
-                }
-            }
-            Ok(permit)
-        })
-        .await
-    }
-
-    /// Whether the removal of an object must exclude the conditional updates of other servers. Such an update would
-    /// survive without the map's deadline, and never expire. During a partition, conditional updates are refused.
-    pub(super) fn must_claim_to_remove(&self, expiry: &Expiry) -> bool {
-        expiry.register().is_some()
-            && self.is_shared()
-            && self.store.abilities().datacenters.is_none_or(|datacenters| datacenters.status().unreachable.is_empty())
     }
 
     /// Removes an object if it has been expired for longer than `margin`. The caller holds a permit for it. Returns

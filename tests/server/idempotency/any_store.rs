@@ -184,6 +184,21 @@ fn a_retry_succeeds_without_effect_whatever_has_happened_since() {
 }
 
 #[test]
+fn a_retry_succeeds_although_new_properties_make_the_write_invalid() {
+    let server = &Server::start();
+    for (bucket_type, method, field, body) in [
+        ("maps", "POST", "until_register", r#"{"update":{"until_register":"soon"}}"#),
+        ("default", "PUT", "until", r#"{"value":"v","meta":[["until","soon"]]}"#),
+    ] {
+        let send = |idempotency_key| status(server, method, &key(bucket_type, "k"), idempotency_key, body);
+        assert_eq!(send("first"), 204);
+        let props = json!({ "props": { "expire_at_field": field } }).to_string();
+        server.printed(&["props", "set", &format!("{bucket_type}/b"), &props]);
+        assert_eq!([send("first"), send("second")], [204, 422], "{bucket_type}");
+    }
+}
+
+#[test]
 fn keys_survive_a_backup_and_a_full_table_forgets_none() {
     let dir = tempfile::tempdir().unwrap();
     let [first, second] = ["first", "second"].map(|name| dir.path().join(name));

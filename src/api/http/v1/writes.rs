@@ -20,8 +20,8 @@ use crate::domain::object::PutCondition;
 use crate::domain::part::{PartContext, is_part_context};
 use crate::domain::precondition::Unmet;
 use crate::engine::{
-    DataTypeBucket, DeleteRequest, EngineError, Guarantees, PutRequest, ReadOptions, Update, UpdateOutcome,
-    UpdatedObject, WriteOptions, decode_aside, text_elements,
+    DataTypeBucket, DeleteRequest, EngineError, Guarantees, PutRequest, ReadOptions, Update, UpdateGuarantees,
+    UpdateOutcome, UpdatedObject, WriteOptions, decode_aside, text_elements,
 };
 use crate::security::Access;
 use crate::support::erlang::json::Object;
@@ -110,12 +110,12 @@ impl Write {
                 if !conditions.is_empty() {
                     require(access, READ, name)?;
                 }
-                let guarantees = &Guarantees {
+                let guarantees = &UpdateGuarantees {
+                    write: guarantees.clone(),
                     conditions,
                     replaces_value,
                     expires_at,
                     checks_dotted_names: true,
-                    ..guarantees.clone()
                 };
                 match engine.update_with(name, &bucket, update, guarantees, None, receipt).await? {
                     UpdateOutcome::AppliedAndOpened(object) => return Ok(Some(object)),

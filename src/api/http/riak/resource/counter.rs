@@ -62,7 +62,7 @@ impl Resource for Counter {
         if ask.head.method == Method::GET {
             return Ok(response::text(StatusCode::OK, self.amount.to_string()));
         }
-        let guarantees = condition::of_write(ask.head, self.replicas, true)?;
+        let guarantees = condition::of_write(ask.head, self.replicas, true)?.into();
         let (engine, options) = (&ask.api.engine, (self.replicas.write, &guarantees));
         let bucket = datatype::bucket(engine, &self.name.bucket)?;
         let returns_value = ask.head.says("returnvalue", "true");

@@ -10,7 +10,7 @@ use crate::api::pbc::service::fields::quorum;
 use crate::api::pbc::service::refusal::{Defect, Refusal};
 use crate::api::riak::datatype;
 use crate::domain::key::{BucketName, ObjectName};
-use crate::engine::{EngineError, Guarantees, ReadOptions, WriteOptions};
+use crate::engine::{EngineError, ReadOptions, UpdateGuarantees, WriteOptions};
 use crate::support::receipt::Receipt;
 
 pub(in crate::api::pbc::service) async fn update(
@@ -31,7 +31,7 @@ pub(in crate::api::pbc::service) async fn update(
         node_confirms: quorum(request.node_confirms),
         ..WriteOptions::default()
     };
-    let options = (options, &Guarantees::default());
+    let options = (options, &UpdateGuarantees::default());
     let value = increment(service, &name, amount, options, request.returnvalue == Some(true), receipt).await?;
     Ok(Reply::CounterUpdate(RpbCounterUpdateResp { value }))
 }
@@ -61,7 +61,7 @@ pub(super) async fn increment(
     service: &Service,
     name: &ObjectName,
     amount: i64,
-    options: (WriteOptions, &Guarantees),
+    options: (WriteOptions, &UpdateGuarantees),
     return_value: bool,
     receipt: &mut Receipt,
 ) -> Result<Option<i64>, Refusal> {

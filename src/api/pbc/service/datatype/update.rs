@@ -16,7 +16,7 @@ use crate::api::riak::{ReplyValue, datatype};
 use crate::domain::datatype::DataType;
 use crate::domain::idempotency::IdempotencyKey;
 use crate::domain::key::{BucketName, ObjectName};
-use crate::engine::{EngineError, Guarantees, Update, UpdateOutcome, WriteOptions, name_to_write};
+use crate::engine::{EngineError, Update, UpdateGuarantees, UpdateOutcome, WriteOptions, name_to_write};
 use crate::support::receipt::Receipt;
 
 pub(in crate::api::pbc::service) async fn update(
@@ -30,8 +30,8 @@ pub(in crate::api::pbc::service) async fn update(
         bucket: request.bucket.take().ok_or(Defect::UpdateWithoutBucket)?,
     };
     let has_key = request.key.is_some();
-    let idempotency_key = IdempotencyKey::of_request(request.idempotency_key.take(), has_key)?;
-    let mut guarantees = Guarantees { idempotency_key, ..Guarantees::default() };
+    let mut guarantees = UpdateGuarantees::default();
+    guarantees.write.idempotency_key = IdempotencyKey::of_request(request.idempotency_key.take(), has_key)?;
     if request.conditional_op.is_some() {
         if request.op.is_some() {
             return Err(Refusal::Condition("an update cannot have both op and conditional_op".to_owned()));
@@ -77,7 +77,7 @@ async fn update_legacy_counter(
     service: &Service,
     bucket: BucketName,
     request: DtUpdateReq,
-    guarantees: &Guarantees,
+    guarantees: &UpdateGuarantees,
     receipt: &mut Receipt,
 ) -> Result<Reply, Refusal> {
     let options = WriteOptions { n_val: None, timeout: None, ..write_options(&request) };

@@ -1,0 +1,268 @@
+//! Runs every put, delete and update. [`Coordinator::run`] lists the steps in order.
+//!
+//! A write has three stages. [`Change::validate`] needs no stored data. [`Change::resolve`] computes the delta under the
+//! object's lock. [`Coordinator::commit`] stores the delta together with the idempotency key.
+
+mod change;
+mod permit;
+
+use std::pin::pin;
+
+pub(super) use self::change::{Change, Kind, Resolution, Size, Write};
+use self::permit::ObjectPermit;
+use super::idempotency::Once;
+use super::large::Turn;
+use super::reads::unhurried;
+use super::{EngineError, SyncOnDrop};
+use crate::domain::precondition::Unmet;
+use crate::domain::quorum::Level;
+use crate::domain::selection::{LiveCells, Selection};
+use crate::store::used_keys::KeyedWrite;
+use crate::store::{Demand, OtherDatacenters, Replication};
+use crate::support::receipt::{Receipt, StoreError};
+
+/// How a write has ended.
+#[must_use]
+pub(super) enum Ending {
+    Written,
+    /// The write succeeded, but had nothing to change.
+    Unchanged,
+    /// An earlier attempt with the same idempotency key was applied.
+    Replayed,
+    /// A condition failed, and nothing was written.
+    Unmet(Box<Unmet>),
+    /// The validation failed, and nothing was written.
+    Invalid(Box<EngineError>),
+}
+
+/// Holds the resources of one write. Keep it until the result is read, because dropping it starts a requested sync.
+#[derive(Default)]
+pub(super) struct Coordinator<'a> {
+    permit: Option<ObjectPermit<'a>>,
+    key: Once<'a>,
+    sync: Option<SyncOnDrop<'a>>,
+    /// Set if the write must reach the replicas of other datacenters.
+    replication: Option<Box<dyn Replication + 'a>>,
+    /// Whether the lock is released right after the commit, because even a read can wait for other datacenters.
+    unlocks_early: bool,
+    /// Set while a map's deadline is checked in the update's own read, which saves a separate read.
+    assumes_alive: bool,
+}
+
+impl<'a> Coordinator<'a> {
+    /// Runs a write. The rarely used steps are boxed, because their futures are large.
+    pub(super) async fn run(
+        &mut self,
+        write: &mut Write<'a>,
+        change: &mut (impl Change + ?Sized),
+        key: Option<KeyedWrite<'a>>,
+        receipt: &mut Receipt,
+    ) -> Result<Ending, EngineError> {
+        let validated = change.validate(write);
+        if let Some(key) = key {
+            let reserving = write.engine.inner.reserve_key(key, write.props, write.guarantees, write.demand, receipt);
+            match Box::pin(reserving).await {
+                // If both steps fail, an update reports its own fault, and a put or delete reports the key.
+                Err(_) if validated.is_err() && write.kind.is_update() => {}
+                reserved => self.key = reserved?,
+            }
+        }
+        let datacenters = write.engine.datacenters();
+        let ending = if self.key.is_repeated() {
+            // A retry succeeds even if a change of the bucket's properties has made the write invalid.
+            Ending::Replayed
+        } else if let Err(error) = validated {
+            Ending::Invalid(Box::new(error))
+        } else {
+            if write.has_riak_context() {
+                Box::pin(write.translate_contexts(receipt)).await?;
+                write.decode_context()?;
+            }
+            if let Some(preparing) = change.prepare(write) {
+                preparing.await?;
+            }
+            if let Some(datacenters) = datacenters {
+                Box::pin(self.prepare_remote(write, datacenters)).await?;
+            }
+            self.assumes_alive = write.kind.is_update() && write.expiry.register().is_some();
+            loop {
+                let turn = self.lock(write, change.size()).await?;
+                if write.consistency.is_some() && Box::pin(is_late(write, receipt)).await? {
+                    break Ending::Unmet(Box::new(Unmet::Stale));
+                }
+                // Pinning the large future here avoids moving it.
+                if let Some(ending) = turn.run(pin!(self.commit(write, change, receipt))).await? {
+                    break ending;
+                }
+                self.permit = None;
+                self.assumes_alive = false;
+            }
+        };
+        self.key = Once::Unkeyed;
+        if let Some(datacenters) = datacenters {
+            Box::pin(self.finish_remote(write, datacenters, &ending)).await.map_err(|error| write.failure(error))?;
+        }
+        Ok(ending)
+    }
+
+    /// Fetches the remote data that the write removes. If the write needs remote replicas, this checks that they
+    /// respond, and lowers its demand to a local quorum. So an unconditional write never waits for them under its lock.
+    async fn prepare_remote(
+        &mut self,
+        write: &mut Write<'a>,
+        datacenters: &'a dyn OtherDatacenters,
+    ) -> Result<(), EngineError> {
+        let Write { name, demand, .. } = *write;
+        match (write.kind, &write.context) {
+            (Kind::Update | Kind::Replace, Some(context)) => datacenters.fetch_listed(name, context, demand).await?,
+            (Kind::Put, _) | (Kind::Delete, Some(_)) => {
+                let context = write.context.take().unwrap_or_default();
+                write.context = Some(datacenters.fetch_replaced(name, Some(context), demand).await?);
+            }
+            (Kind::Delete, None) if write.props.keeps_siblings() && !demand.is_conditional => {
+                write.fetched = Some(datacenters.fetch_replaced(name, None, demand).await?);
+            }
+            (_, None) => {}
+        }
+        self.unlocks_early = !demand.is_conditional;
+        if self.unlocks_early {
+            self.replication = datacenters.check_replicas(name, demand).await.map_err(|error| write.failure(error))?;
+        }
+        if self.replication.is_some() {
+            write.demand.level = Level::majority(demand.level.replicas);
+        }
+        Ok(())
+    }
+
+    /// Waits for write memory and the object's lock. Unless the object is assumed to be alive, this also removes it if
+    /// it has expired.
+    async fn lock(&mut self, write: &mut Write<'a>, size: Size) -> Result<Turn, EngineError> {
+        let inner = &write.engine.inner;
+        let turn = inner.large.permit(size.is_large, size.names_bytes, write.demand.timeout).await?;
+        let bytes = size.content_bytes.saturating_add(size.names_bytes);
+        if self.assumes_alive || !write.expiry.is_on() {
+            self.permit = Some(inner.bare_permit(write.name, bytes, write.demand).await?);
+            return Ok(turn);
+        }
+        let mut permit = inner.permit(write.name, write.props, bytes, write.demand).await?;
+        if write.kind == Kind::Delete && !write.demand.is_conditional && inner.must_claim_to_remove(&write.expiry) {
+            let claiming = Box::pin(inner.claim_for_removal(permit, write.name, &write.expiry, write.demand));
+            permit = claiming.await.map_err(|error| write.failure(error))?;
+            write.demand.is_conditional = true;
+            write.fetched = None;
+        }
+        self.permit = Some(permit);
+        Ok(turn)
+    }
+
+    /// Reads the object, resolves the change and commits its delta. Returns `None` without resolving the change if a map
+    /// that was assumed to be alive may have expired.
+    async fn commit(
+        &mut self,
+        write: &Write<'a>,
+        change: &mut (impl Change + ?Sized),
+        receipt: &mut Receipt,
+    ) -> Result<Option<Ending>, EngineError> {
+        let Write { engine, name, props, demand, .. } = *write;
+        self.sync = engine.inner.sync_on_write(props, write.guarantees.sync_on_write, receipt);
+        let mut selections = change.selections(write);
+        if write.kind.is_update() && write.expiry.has_deadlines() {
+            select_end(write, &mut selections);
+        }
+        let mut ending = None;
+        let resolve = |seen: LiveCells| {
+            if self.assumes_alive && may_have_expired(write, &seen) {
+                return Ok(None);
+            }
+            match change.resolve(write, seen)? {
+                Ok(delta) => {
+                    ending = Some(if delta.is_some() { Ending::Written } else { Ending::Unchanged });
+                    Ok(delta)
+                }
+                Err(unmet) => {
+                    ending = Some(Ending::Unmet(Box::new(unmet)));
+                    Ok(None)
+                }
+            }
+        };
+        let race = if write.kind.is_update() { None } else { engine.race(name, props) };
+        let written = match write.kind {
+            Kind::Update => {
+                engine.inner.update_once(name, selections, demand, self.key.attempt(), receipt, resolve).await
+            }
+            _ => engine.inner.overwrite(name, selections, demand, self.key.attempt(), receipt, resolve).await,
+        };
+        if let Some(race) = race {
+            Box::pin(race.end(written.as_ref().copied(), demand)).await;
+        }
+        written.map_err(|error| write.failure(error))?;
+        let had_nothing_to_do = match &ending {
+            Some(Ending::Unmet(unmet)) => matches!(**unmet, Unmet::Missing(_)),
+            other => matches!(other, Some(Ending::Unchanged)),
+        };
+        if had_nothing_to_do {
+            // The key is still used, so that a retry cannot change anything either.
+            Box::pin(engine.inner.use_key(&mut self.key, receipt)).await?;
+        }
+        Ok(ending)
+    }
+
+    /// Copies the write to other datacenters, if its quorum includes their replicas.
+    async fn finish_remote(
+        &mut self,
+        write: &Write<'a>,
+        datacenters: &dyn OtherDatacenters,
+        ending: &Ending,
+    ) -> Result<(), StoreError> {
+        let requested = Demand { level: write.options.level(&write.engine.inner, write.props), ..write.demand };
+        // `send` collects the writes to copy, so it is called under the lock.
+        let sending = match (ending, &mut self.replication) {
+            (Ending::Written, Some(replication)) => Some(replication.send()),
+            // The request that did the work may have reached only the local replicas.
+            (Ending::Replayed, _) | (Ending::Unchanged, Some(_)) => Some(datacenters.replicate(write.name, requested)),
+            _ => None,
+        };
+        if self.unlocks_early {
+            self.permit = None;
+        }
+        if let Some(sending) = sending { sending.await } else { Ok(()) }
+    }
+
+    /// Releases the lock after a [hurried](super::Inner::hurry) read of the result. If that read found no free memory, this
+    /// returns `None`, and the caller may read again.
+    pub(super) fn unlock_after<T>(
+        &mut self,
+        read: Result<T, StoreError>,
+        write: &Write<'_>,
+        receipt: &mut Receipt,
+    ) -> Result<Option<T>, StoreError> {
+        self.permit = None;
+        unhurried(read, write.demand, receipt)
+    }
+}
+
+/// Whether a put in a strongly consistent bucket is seen to fail before it claims its object. Among several servers a
+/// claim costs two transactions, and most puts of a busy key come too late.
+async fn is_late(write: &Write<'_>, receipt: &mut Receipt) -> Result<bool, EngineError> {
+    if write.kind != Kind::Put || write.guarantees.is_conditional() || !write.engine.is_shared() {
+        return Ok(false);
+    }
+    write.engine.inner.consult_datacenters(write.name).await?;
+    Ok(write.is_stale(&write.engine.inner.inspect_unexpired(write.name, write.props, receipt).await?.0.values.cells))
+}
+
+/// Adds the cells that [`may_have_expired`] needs.
+fn select_end(write: &Write<'_>, selections: &mut Vec<Selection>) {
+    let Some(register) = write.expiry.register() else { return };
+    let values = if write.expiry.ttl.is_some() { Selection::values() } else { Vec::new() };
+    for selection in values.into_iter().chain([Selection::Key(register.clone())]) {
+        if let Err(at) = selections.binary_search(&selection) {
+            selections.insert(at, selection);
+        }
+    }
+}
+
+/// Without a TTL, the register alone shows that a map is alive.
+fn may_have_expired(Write { engine, expiry, .. }: &Write<'_>, seen: &LiveCells) -> bool {
+    engine.inner.has_passed(if expiry.ttl.is_some() { expiry.end(seen) } else { expiry.map_deadline(seen.all()) })
+}

@@ -1,0 +1,182 @@
+//! Acquires the right to write an object. A write takes its memory, then its turn to claim, and then the object's lock.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::domain::dot::Time;
+use crate::domain::expiry::Expiry;
+use crate::domain::key::ObjectName;
+use crate::domain::props::BucketProps;
+use crate::engine::object_locks::ObjectLock;
+use crate::engine::{EngineError, Inner};
+use crate::store::write_budget::WritePermit;
+use crate::store::{Demand, PreparedClaim};
+use crate::support::receipt::Cause;
+
+/// The right to write an object: its lock, and room in the store for the write.
+pub(in crate::engine) struct ObjectPermit<'a> {
+    _lock: ObjectLock<'a>,
+    _write: Option<WritePermit>,
+    _claim: Option<Box<ClaimTurn<'a>>>,
+}
+
+/// The right to claim an object, which one request of a server has at a time. A conditional write takes the object's
+/// lock before its claim, and a removal takes the claim first, so they would otherwise deadlock.
+struct ClaimTurn<'a> {
+    _prepared: Option<PreparedClaim<'a>>,
+    _lock: ObjectLock<'a>,
+}
+
+/// The memory for a write, without the bytes of its name and value.
+const WRITE_BYTES: usize = 4096;
+
+impl Inner {
+    /// Waits until the store has memory for a write of this size, and then for the object's lock.
+    ///
+    /// # Errors
+    /// [`EngineError::Timeout`] when that takes longer than the demand allows.
+    pub(in crate::engine) fn bare_permit(
+        &self,
+        name: &ObjectName,
+        brought_bytes: usize,
+        demand: Demand,
+    ) -> impl Future<Output = Result<ObjectPermit<'_>, EngineError>> {
+        self.removers.note_client_write();
+        self.uncounted_permit(name, brought_bytes, demand)
+    }
+
+    /// The same for a write that no client has asked for.
+    pub(in crate::engine) async fn uncounted_permit(
+        &self,
+        name: &ObjectName,
+        brought_bytes: usize,
+        demand: Demand,
+    ) -> Result<ObjectPermit<'_>, EngineError> {
+        let patience = demand.timeout;
+        // A small object is one row, and each write replaces the whole row. So the store also holds its previous
+        // content for a while.
+        let bytes = brought_bytes.saturating_mul(2).saturating_add(WRITE_BYTES);
+        let write = match self.store.write_budget() {
+            Some(budget) => Some(budget.acquire_within(bytes, patience).await.map_err(|_| EngineError::Timeout)?),
+            None => None,
+        };
+        if self.store.abilities().datacenters.is_none() {
+            return Ok(ObjectPermit { _lock: self.locks.lock(name, patience).await?, _write: write, _claim: None });
+        }
+        Box::pin(async move {
+            let turn = if demand.is_conditional { Some(self.claim_turn(name, patience).await?) } else { None };
+            let permit = ObjectPermit { _lock: self.locks.lock(name, patience).await?, _write: write, _claim: turn };
+            self.resolve_doubts(permit, name, patience).await
+        })
+        .await
+    }
+
+    /// Takes the [permit](Self::bare_permit) for a write, and removes the object if it has expired. So the write finds
+    /// nothing of it.
+    ///
+    /// # Errors
+    /// [`EngineError::Timeout`], or a failure of the store.
+    pub(in crate::engine) async fn permit(
+        &self,
+        name: &ObjectName,
+        props: &BucketProps,
+        brought_bytes: usize,
+        demand: Demand,
+    ) -> Result<ObjectPermit<'_>, EngineError> {
+        let permit = self.bare_permit(name, brought_bytes, demand).await?;
+        let expiry = self.expiry(props);
+        if !expiry.is_on() {
+            return Ok(permit);
+        }
+        // An update would vanish with an expired map that stays, and a new sibling would revive an expired value.
+        let must_remove = demand.is_conditional || (expiry.has_deadlines() && props.keeps_siblings());
+        // The future is large, and most writes do not need it.
+        Box::pin(async move {
+            let (mut permit, mut consulted) = (permit, Time::default());
+            // A server whose clock is behind may still be updating the map. The first attempt has not consulted other
+            // datacenters, so it cannot remove the map if there are any.
+            let may_wait = demand.is_conditional || self.store.abilities().datacenters.is_none();
+            let is_conditional = may_wait && self.must_claim_to_remove(&expiry);
+            let mut removal = Demand { is_conditional, ..demand };
+            while !self.remove_expired(name, (&expiry, Duration::ZERO), consulted, removal).await? {
+                drop(permit);
+                consulted = self.clock.now();
+                let outcome = self.consult_datacenters(name).await;
+                removal.is_conditional = self.must_claim_to_remove(&expiry);
+                permit =
+                    self.bare_permit(name, brought_bytes, if demand.is_conditional { demand } else { removal }).await?;
+                match outcome {
+                    // The unreachable datacenter may have renewed the object, so it stays.
+                    Err(error) if !must_remove && Cause::of(&error) == Some(Cause::DatacenterUnreachable) => {
+                        break;
+                    }
+                    outcome => outcome?,
+                }
+                if removal.is_conditional && !demand.is_conditional {
+                    // The request that had the previous turn may have removed the map.
+                    if self.remove_expired(name, (&expiry, Duration::ZERO), Time::default(), demand).await? {
+                        break;
+                    }
+                    permit = self.claim_for_removal(permit, name, &expiry, demand).await?;
+                }
+            }
+            Ok(permit)
+        })
+        .await
+    }
+
+    /// Whether the removal of an object must exclude the conditional updates of other servers. Such an update would
+    /// survive without the map's deadline, and never expire. During a partition, conditional updates are refused.
+    pub(super) fn must_claim_to_remove(&self, expiry: &Expiry) -> bool {
+        expiry.register().is_some()
+            && self.is_shared()
+            && self.store.abilities().datacenters.is_none_or(|datacenters| datacenters.status().unreachable.is_empty())
+    }
+
+    async fn claim_turn(&self, name: &ObjectName, patience: Duration) -> Result<Box<ClaimTurn<'_>>, EngineError> {
+        Ok(Box::new(ClaimTurn { _prepared: None, _lock: self.locks.lock(&("claim", name), patience).await? }))
+    }
+
+    /// Unlocks an object, claims it, consults the other datacenters and locks it again. The next conditional write then
+    /// needs only local replicas.
+    pub(super) async fn claim_for_removal<'a>(
+        &'a self,
+        mut permit: ObjectPermit<'a>,
+        name: &ObjectName,
+        expiry: &Expiry,
+        demand: Demand,
+    ) -> Result<ObjectPermit<'a>, EngineError> {
+        let Some(datacenters) = self.store.abilities().datacenters else { return Ok(permit) };
+        drop(permit._lock);
+        let mut turn = match permit._claim {
+            Some(turn) => turn,
+            None => self.claim_turn(name, demand.timeout).await?,
+        };
+        // An unused claim would block the new one.
+        turn._prepared = None;
+        turn._prepared = Some(datacenters.prepare_claim(name, expiry.register(), demand).await?);
+        (permit._lock, permit._claim) = (self.locks.lock(name, demand.timeout).await?, Some(turn));
+        self.resolve_doubts(permit, name, demand.timeout).await
+    }
+
+    /// Releases a permit's lock while it resolves earlier writes with unknown outcomes, which needs every datacenter.
+    async fn resolve_doubts<'a>(
+        &'a self,
+        mut permit: ObjectPermit<'a>,
+        name: &ObjectName,
+        patience: Duration,
+    ) -> Result<ObjectPermit<'a>, EngineError> {
+        let Some(datacenters) = self.store.abilities().datacenters else { return Ok(permit) };
+        let started = Instant::now();
+        while datacenters.is_in_doubt(name) {
+            drop(permit._lock);
+            // One request reads the object for all that wait.
+            let resolving = self.locks.lock(&("doubt", name), patience.saturating_sub(started.elapsed())).await?;
+            datacenters.resolve_doubt(name, patience).await?;
+            drop(resolving);
+            permit._lock = self.locks.lock(name, patience.saturating_sub(started.elapsed())).await?;
+        }
+        Ok(permit)
+    }
+}
