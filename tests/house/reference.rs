@@ -30,7 +30,11 @@ fn every_configuration_key_is_documented_with_its_default_and_its_meaning() {
     }
     let mut rows = Vec::new();
     for (key, meaning) in Settings::key_docs() {
-        let (name, default) = (format!("`{key}`"), format!("`{}`", defaults[key]));
+        let name = format!("`{key}`");
+        let default = match key {
+            "cassandra_conditional" => "from the keyspace".to_owned(),
+            _ => format!("`{}`", defaults[key]),
+        };
         rows.push(Row::new(key, ["key", "default", "meaning"], [name.as_str(), default.as_str(), meaning]));
     }
     check_page("docs/reference/configuration.md", &rows);
