@@ -9,5 +9,4 @@ pub(crate) mod content_record;
 pub(crate) mod parts;
 pub(crate) mod payload;
 pub(crate) mod place;
-pub(crate) mod scratch;
 pub(crate) mod varint;

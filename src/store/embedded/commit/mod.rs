@@ -43,7 +43,6 @@ use super::tree::waste::Waste;
 use super::{prepare, row_key};
 use crate::domain::dot::Dot;
 use crate::domain::feed::Feeds;
-use crate::store::encoding::scratch::{self, Scratch};
 use crate::store::write_budget::WriteBudget;
 use crate::support::receipt::StoreError;
 use crate::support::receipt::watermark::{LogPosition, Watermark, Watermarks};
@@ -320,13 +319,13 @@ impl Commits {
     }
 
     /// The encoded entry. This comes before the rows, so that an entry that is too large for the log costs little.
-    fn encode(&self, entry: &LogEntry) -> Result<Scratch, StoreError> {
+    fn encode(&self, entry: &LogEntry) -> Result<Vec<u8>, StoreError> {
         static NOTHING: LogEntry = LogEntry::UsedKeys(Vec::new());
         let entry = if self.is_unlogged.load(Ordering::Relaxed) { &NOTHING } else { entry };
-        let mut encoded = scratch::buffer(ENTRY_BYTES + entry.payload_bytes());
+        let mut encoded = Vec::with_capacity(ENTRY_BYTES + entry.payload_bytes());
         entry.encode(&mut encoded)?;
         self.frame_limits.check_entry(encoded.len())?;
-        Ok(Scratch(log_entry::compressed(encoded)))
+        Ok(log_entry::compressed(encoded))
     }
 
     /// The view from which a write is prepared, and the object that it changes. This removes the parts of the entry
@@ -427,7 +426,7 @@ impl Commits {
     fn apply(
         &self,
         entry: &mut LogEntry,
-        mut encoded: Scratch,
+        mut encoded: Vec<u8>,
         mut prepared: Prepared,
     ) -> Result<LogPosition, StoreError> {
         let mut queue = self.lock_for(entry, &mut prepared)?;
@@ -435,11 +434,11 @@ impl Commits {
             entry.object().zip(queue.feeds.as_ref()).map(|(name, feeds)| (name, feeds.covering(&name.bucket)));
         let in_feeds = in_feeds.filter(|(_, feeds)| feeds.any());
         if let Some((_, feeds)) = in_feeds {
-            log_entry::mark_in_feeds(&mut encoded.0, feeds);
+            log_entry::mark_in_feeds(&mut encoded, feeds);
         }
-        match encoded.0.len() {
-            ..=COPIED_ENTRY_BYTES_MAX => queue.frame.add(&encoded.0)?,
-            _ => queue.frame.add_whole(std::mem::take(&mut encoded.0))?,
+        match encoded.len() {
+            ..=COPIED_ENTRY_BYTES_MAX => queue.frame.add(&encoded)?,
+            _ => queue.frame.add_whole(encoded)?,
         }
         let position = LogPosition(queue.position.0 + 1);
         queue.position = position;

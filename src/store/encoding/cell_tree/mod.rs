@@ -18,7 +18,6 @@ use smallvec::SmallVec;
 
 use self::entry::{Dots, Entry, FIELD, MEMBER, PRESENCE, WITH_PRESENCE, seek, sort_key};
 use self::merge::{DEPTH_MAX, Merge, compare_cells, compare_paths};
-use super::scratch::{self, Scratch};
 use super::varint::{put_string, put_varint, take_string, take_varint, time_at, time_offset};
 use crate::domain::cell::{Cell, CellKey, FieldName, Path};
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
@@ -55,7 +54,7 @@ pub(crate) struct CellTree {
     /// The entries of the root, as they were read.
     stored: Bytes,
     /// These replace them after a change.
-    changed: Option<Scratch>,
+    changed: Option<Vec<u8>>,
 }
 
 /// Why a fold ends early.
@@ -93,7 +92,7 @@ impl CellTree {
 
     #[inline(always)]
     fn entries(&self) -> &[u8] {
-        self.changed.as_ref().map_or(&self.stored[..], |changed| &changed.0)
+        self.changed.as_deref().unwrap_or(&self.stored)
     }
 
     /// Puts or deletes cells, whose actors must be listed. Returns false, and changes nothing, if the result is too large.
@@ -109,7 +108,7 @@ impl CellTree {
         if cells.len() > 1 {
             sort_cells(cells, edit);
         }
-        let out = scratch::buffer(self.entries().len() + CELL_BYTES * cells.len());
+        let out = Vec::with_capacity(self.entries().len() + CELL_BYTES * cells.len());
         let (dots, count) = (Dots { actors, base }, self.count as usize);
         let mut merge = Merge { edit, dots, bytes_max: size_max.bytes, out, count, is_too_large: false };
         if merge.entries(self.entries(), cells, 0).is_none() && !merge.is_too_large {
@@ -117,7 +116,7 @@ impl CellTree {
         }
         let fits = !merge.is_too_large && merge.count <= size_max.cells && merge.out.len() <= size_max.bytes;
         if fits {
-            (self.base, self.count, self.changed) = (base, merge.count as u32, Some(Scratch(merge.out)));
+            (self.base, self.count, self.changed) = (base, merge.count as u32, Some(merge.out));
         }
         Ok(fits)
     }
