@@ -13,7 +13,7 @@ use super::reads::send_value;
 use super::{Engine, EngineError, UpdateGuarantees, WriteOptions, check_hooks};
 use crate::domain::cell::{CellKey, Element, Path};
 use crate::domain::context::CausalContext;
-use crate::domain::datatype::dotted::{self, DottedField};
+use crate::domain::datatype::dotted::{self, DottedField, Exempt};
 use crate::domain::datatype::update::{Request, resolve_with};
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
 use crate::domain::datatype::{DataType, Operation, overwrite};
@@ -176,8 +176,12 @@ impl Change for UpdateChange<'_> {
         if self.guarantees.checks_dotted_names {
             // A replacement may create any field.
             let operation = (!self.guarantees.replaces_value).then_some(&self.operation);
-            let may_remove_absent = write.context.is_some() || write.guarantees.ignores_absent;
-            self.dotted = dotted::fields(operation, may_remove_absent, &self.guarantees.conditions);
+            let exempt = match write.context {
+                _ if write.guarantees.ignores_absent => Exempt::AllRemovals,
+                Some(_) => Exempt::FieldRemovals,
+                None => Exempt::Nothing,
+            };
+            self.dotted = dotted::fields(operation, exempt, &self.guarantees.conditions);
         }
         Ok(())
     }
@@ -268,15 +272,14 @@ impl UpdateChange<'_> {
     }
 
     /// Checks that the client has not edited the expiry time that it read, unless it also assigns that deadline.
-    fn check_end(&self, Write { context, expiry, .. }: &Write<'_>, seen: &LiveCells) -> Option<Unmet> {
+    fn check_end(&self, Write { context, expiry, guarantees, .. }: &Write<'_>, seen: &LiveCells) -> Option<Unmet> {
         let sent = self.guarantees.expires_at?;
-        // Only this map's context shows that the time was read from this map. Any other context decodes as empty.
-        context.as_ref().filter(|context| !context.is_empty())?;
-        let is_sent = |end: Duration| end.as_millis() == sent.as_millis();
-        if is_sent(expiry.end(seen)?) || expiry.check_operation(&self.operation).ok().flatten().is_some_and(is_sent) {
-            return None;
-        }
-        Some(if expiry.map_deadline(seen.all()).is_some() { Unmet::EditedExpiry } else { Unmet::OtherTtl })
+        // A copy has the time of another map, whose context decodes as empty.
+        let is_from_this_map = context.as_ref().is_some_and(|context| !context.is_empty())
+            || (expiry.has_deadlines() && guarantees.preconditions.if_match.is_some());
+        let ends = [expiry.end(seen), expiry.check_operation(&self.operation).ok().flatten()];
+        let differs = is_from_this_map && ends.into_iter().flatten().all(|end| end.as_millis() != sent.as_millis());
+        differs.then_some(if expiry.has_deadlines() { Unmet::EditedExpiry } else { Unmet::OtherTtl })
     }
 
     /// Resolves removals from a missing object. The context may cover writes that are still on their way from another

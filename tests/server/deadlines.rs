@@ -275,6 +275,20 @@ fn a_replacement_is_not_invalid_because_the_ttl_has_changed() {
     let read = client.get(path);
     set_props(&server, "maps/b", json!({ "expire_after_ms": "2d" }));
     assert_eq!(client.refused("PUT", path, &read), "412 precondition_failed");
-    set_props(&server, "maps/b", json!({ "expire_after_ms": 0 }));
+    let read = client.get(path);
     client.write("PUT", path, read);
+}
+
+#[test]
+fn an_added_expiry_time_is_refused_with_a_context_or_an_etag() {
+    let server = start();
+    let client = &mut Client::of(&server);
+    let path = &key("maps", "k");
+    client.write("POST", path, until(""));
+    let mut read = client.get(path);
+    read["expires_at"] = FUTURE.into();
+    assert_eq!(client.refused("PUT", path, &read), "422 invalid");
+    read.as_object_mut().unwrap().remove("context");
+    let if_match = format!("If-Match: {}", client.send("GET", path, &[], "").2);
+    assert_eq!(client.send("PUT", path, &[&if_match], &read.to_string()).0, 422);
 }

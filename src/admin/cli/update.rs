@@ -14,7 +14,7 @@ use crate::admin::config::{Effective, MapOpLayout};
 use crate::api::json::operation::Parser;
 use crate::api::pbc::client::{Client, ClientError, DtFetchReq, DtUpdateReq};
 use crate::domain::cell::FieldName;
-use crate::domain::datatype::dotted::{self, DottedField};
+use crate::domain::datatype::dotted::{self, DottedField, Exempt};
 use crate::domain::datatype::{DataType, FieldValue, Operation, Value};
 
 #[derive(Debug, Args)]
@@ -95,7 +95,9 @@ pub(crate) async fn run(args: &UpdateArgs, effective: &Effective) -> Result<Outc
         }
     }
     let context = context.or_else(|| args.context.clone());
-    check_dotted_names(&mut client, &name, &dotted::fields(Some(&operation), context.is_some(), &conditions)).await?;
+    let exempt =
+        if context.is_some() || args.idempotency_key.is_some() { Exempt::FieldRemovals } else { Exempt::Nothing };
+    check_dotted_names(&mut client, &name, &dotted::fields(Some(&operation), exempt, &conditions)).await?;
     let request = DtUpdateReq {
         bucket: Some(name.bucket),
         key: Some(name.key),

@@ -26,16 +26,20 @@ pub(crate) struct DottedField {
 )]
 pub(crate) struct DottedName(String);
 
-/// All dotted fields that an update or its conditions name. If the update `may_remove_absent` fields, its removals are
-/// omitted, because a repeated removal looks like a mistake.
-pub(crate) fn fields(
-    operation: Option<&Operation>,
-    may_remove_absent: bool,
-    conditions: &Conditions,
-) -> Vec<DottedField> {
+/// The removals that are not checked, because repeating them is valid but would look like a mistake.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Exempt {
+    Nothing,
+    /// Removals of whole fields. A removal inside a missing field would create that field.
+    FieldRemovals,
+    AllRemovals,
+}
+
+/// All dotted fields that an update or its conditions name.
+pub(crate) fn fields(operation: Option<&Operation>, exempt: Exempt, conditions: &Conditions) -> Vec<DottedField> {
     let mut found = Vec::new();
     if let Some(Operation::Map(map)) = operation {
-        collect(&Path::root(), map, may_remove_absent, &mut found);
+        collect(&Path::root(), map, exempt, &mut found);
     }
     for fields in conditions.all().iter().map(|condition| condition.path.fields()) {
         found.extend((0..fields.len()).find_map(|depth| dotted(&fields[..depth], &fields[depth])));
@@ -50,16 +54,16 @@ pub(crate) fn check(fields: &[DottedField], exists: impl Fn(&Path) -> bool) -> R
     map.map_or(Ok(()), |map| Err(DottedName(format!("{}_map", quoted(&map.name)))))
 }
 
-fn collect(path: &Path, map: &MapOperation, may_remove_absent: bool, found: &mut Vec<DottedField>) {
-    if !may_remove_absent {
+fn collect(path: &Path, map: &MapOperation, exempt: Exempt, found: &mut Vec<DottedField>) {
+    if exempt == Exempt::Nothing {
         found.extend(map.removes.iter().filter_map(|field| dotted(path.fields(), field)));
     }
     for update in &map.updates {
-        if update.name.contains(&b'.') && !(may_remove_absent && update.operation.only_removes()) {
+        if update.name.contains(&b'.') && !(exempt == Exempt::AllRemovals && update.operation.only_removes()) {
             found.extend(dotted(path.fields(), &update.field()));
         }
         if let FieldOperation::Map(inner) = &update.operation {
-            collect(&path.child(update.field()), inner, may_remove_absent, found);
+            collect(&path.child(update.field()), inner, exempt, found);
         }
     }
 }

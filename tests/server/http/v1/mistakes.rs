@@ -46,6 +46,7 @@ fn a_dotted_name_for_a_nested_field_is_refused_unless_such_a_field_exists() {
         decrement.clone(),
         json!({ "update": { "stock_map": { "update": { "in_map.x_flag": true } } } }),
         json!({ "remove": "stock_map.left_counter" }),
+        json!({ "update": { "stock_map.tags_set": { "remove": ["x"] } }, "context": before["context"] }),
         json!({ "require": [{ "field": ["stock_map.left_counter"], "at_most": 0 }], "update": { "n_counter": 1 } }),
     ] {
         assert_eq!(client.refused("POST", path, &body), "422 invalid", "{body}");
@@ -77,8 +78,9 @@ fn the_removal_of_a_dotted_field_can_be_repeated() {
         json!({ "remove": "site_map.gone_set", "update": { "site_map": { "remove": "site_map.gone_set" } } });
     let without_context = removal.clone();
     removal["context"] = client.get(path)["context"].take();
-    client.write("POST", path, removal.clone());
-
+    for _ in 0..2 {
+        server.printed(&["update", "maps/b", "k", &without_context.to_string(), "--idempotency-key", "once"]);
+    }
     server.printed(&["update", "maps/b", "k", &removal.to_string()]);
     client.write("POST", path, removal);
     client.write("POST", ignoring, without_context);
