@@ -1,7 +1,7 @@
 //! Makes a write with an idempotency key take effect once.
 //!
-//! The key is looked up before the object is read, so a retry succeeds even if its conditions no longer hold. A write that is
-//! refused leaves its key free.
+//! The key is looked up before the object is read, so a retry succeeds even if its conditions no longer hold. A write
+//! that is refused leaves its key free.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

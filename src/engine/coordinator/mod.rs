@@ -19,7 +19,7 @@ use crate::domain::quorum::Level;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::used_keys::KeyedWrite;
 use crate::store::{Demand, OtherDatacenters, Replication};
-use crate::support::receipt::{Receipt, StoreError};
+use crate::support::receipt::{Cause, Receipt, StoreError};
 
 /// How a write has ended.
 #[must_use]
@@ -62,8 +62,9 @@ impl<'a> Coordinator<'a> {
         if let Some(key) = key {
             let reserving = write.engine.inner.reserve_key(key, write.props, write.guarantees, write.demand, receipt);
             match Box::pin(reserving).await {
-                // If both steps fail, an update reports its own fault, and a put or delete reports the key.
-                Err(_) if validated.is_err() && write.kind.is_update() => {}
+                // An invalid update reports its validation error instead. Other key errors may hide an applied attempt.
+                Err(EngineError::Store(error))
+                    if Cause::of(&error) == Some(Cause::KeyReused) && validated.is_err() && write.kind.is_update() => {}
                 reserved => self.key = reserved?,
             }
         }
@@ -241,8 +242,8 @@ impl<'a> Coordinator<'a> {
     }
 }
 
-/// Whether a put in a strongly consistent bucket is seen to fail before it claims its object. Among several servers a
-/// claim costs two transactions, and most puts of a busy key come too late.
+/// Checks whether the context of a strongly consistent put is already stale, before the put claims its object. With
+/// several servers, a claim costs two transactions, and most puts to a busy key have a stale context.
 async fn is_late(write: &Write<'_>, receipt: &mut Receipt) -> Result<bool, EngineError> {
     if write.kind != Kind::Put || write.guarantees.is_conditional() || !write.engine.is_shared() {
         return Ok(false);

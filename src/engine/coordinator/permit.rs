@@ -72,8 +72,7 @@ impl Inner {
         .await
     }
 
-    /// Takes the [permit](Self::bare_permit) for a write, and removes the object if it has expired. So the write finds
-    /// nothing of it.
+    /// Takes the [permit](Self::bare_permit) for a write, and removes the object if it has expired.
     ///
     /// # Errors
     /// [`EngineError::Timeout`], or a failure of the store.

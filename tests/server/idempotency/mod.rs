@@ -56,6 +56,8 @@ fn keys_are_in_archives_standbys_and_checkpoints() {
     succeeded(embedded(&restored).arg("check").output().unwrap());
     primary.printed(&["backup", "--checkpoint", checkpoint.to_str().unwrap()]);
     assert_eq!(status(&standby, "POST", &key("counters", "k"), "new", "1"), 503);
+    // A standby cannot look up the key, so it must not claim that an invalid update was never applied.
+    assert_eq!(status(&standby, "POST", &key("sets", "k"), "new", r#"{"add":["x"],"context":"AAAA"}"#), 503);
     standby.printed(&["promote"]);
     for mut copy in [standby, Server::start_on(&restored, &[]), Server::start_on(&checkpoint, &[])] {
         assert_eq!(["in the base", "in the log", "new"].map(|name| increment(&copy, name)), [2, 2, 3]);
