@@ -132,6 +132,12 @@ impl History {
     fn flush(&mut self) {
         let (tree, commits) = (self.model.tree(), &self.model.store().commits);
         wait_until(|| tree.view().iter(Range::prefix(row_key::queues())).next().unwrap().is_none());
+        // A cleanup that is due or still counting has no row in that queue, but would write after the flush.
+        wait_until(|| {
+            let queue = commits.queue();
+            commits.wake_flusher.notify_one();
+            !queue.is_sweeping && !commits.has_sweeps(&queue)
+        });
         wait_until(|| commits.flush_now());
         let (view, is_data) = (tree.view(), |(key, _): &(Bytes, Bytes)| !key.starts_with(row_key::own()));
         let mut rows = view.iter(Range::all());
