@@ -1,7 +1,6 @@
 //! Applies an update to a counter, set, map or HyperLogLog.
 
 use std::mem;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
