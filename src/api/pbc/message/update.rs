@@ -1,5 +1,5 @@
-//! Decodes `DtUpdateReq` and `DtFetchReq`. Slicing the names and the counter, set or map operation directly out of the
-//! frame takes half the time of the generated decoder, which handles all other fields.
+//! Decodes `DtUpdateReq` and `DtFetchReq`. Slicing the names and the set or map operation directly out of the frame
+//! takes half the time of the generated decoder, which handles all other fields.
 
 use bytes::Bytes;
 use prost::{DecodeError, Message};
@@ -7,7 +7,7 @@ use prost::{DecodeError, Message};
 use super::fields::Field;
 use super::generated::extended::DtUpdateReq;
 use super::generated::{DtFetchReq, DtOp};
-use super::map_op::{merge_counter, merge_set};
+use super::map_op::merge_set;
 
 pub(super) fn decode(frame: &Bytes) -> Result<Box<DtUpdateReq>, DecodeError> {
     let mut request = Box::<DtUpdateReq>::default();
@@ -39,7 +39,6 @@ pub(super) fn decode_fetch(frame: &Bytes) -> Result<DtFetchReq, DecodeError> {
 
 fn merge_op(op: &mut DtOp, frame: &Bytes, encoded: &[u8]) -> Result<(), DecodeError> {
     merge(op, frame, encoded, |op, field| match field.number {
-        1 => merge_counter(&mut op.counter_op.get_or_insert_default().increment, field.bytes()?).map(|()| true),
         2 => merge_set(op.set_op.get_or_insert_default(), frame, field.bytes()?).map(|()| true),
         3 => op.map_op.get_or_insert_default().merge_part(frame, field.bytes()?).map(|()| true),
         _ => Ok(false),

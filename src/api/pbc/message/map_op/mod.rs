@@ -22,7 +22,7 @@ use crate::domain::datatype::{FieldOperation, MapOperation};
 
 pub use self::error::{MapOpDefect, MapOpError};
 pub use self::layout::{MapOpLayout, MapOpLayoutOption, MapOpOptions};
-pub(super) use self::parts::{merge_counter, merge_set};
+pub(super) use self::parts::merge_set;
 pub(crate) use self::read::field_kind;
 pub use self::wire::MapOp;
 

@@ -93,10 +93,7 @@ fn push(list: &mut Vec<Bytes>, item: Bytes) {
     list.push(item);
 }
 
-pub(in crate::api::pbc::message) fn merge_counter(
-    increment: &mut Option<i64>,
-    message: &[u8],
-) -> Result<(), DecodeError> {
+fn merge_counter(increment: &mut Option<i64>, message: &[u8]) -> Result<(), DecodeError> {
     for_each(message, |field| match field.number {
         1 => field.varint().map(|zigzag| *increment = Some((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64))),
         _ => Ok(()),
