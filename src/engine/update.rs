@@ -271,11 +271,10 @@ impl UpdateChange<'_> {
     }
 
     /// Checks that the client has not edited the expiry time that it read, unless it also assigns that deadline.
-    fn check_end(&self, Write { context, expiry, guarantees, .. }: &Write<'_>, seen: &LiveCells) -> Option<Unmet> {
+    fn check_end(&self, Write { context, expiry, .. }: &Write<'_>, seen: &LiveCells) -> Option<Unmet> {
         let sent = self.guarantees.expires_at?;
         // A copy has the time of another map, whose context decodes as empty.
-        let is_from_this_map = context.as_ref().is_some_and(|context| !context.is_empty())
-            || (expiry.has_deadlines() && guarantees.preconditions.if_match.is_some());
+        let is_from_this_map = context.as_ref().is_some_and(|context| !context.is_empty());
         let ends = [expiry.end(seen), expiry.check_operation(&self.operation).ok().flatten()];
         let differs = is_from_this_map && ends.into_iter().flatten().all(|end| end.as_millis() != sent.as_millis());
         differs.then_some(if expiry.has_deadlines() { Unmet::EditedExpiry } else { Unmet::OtherTtl })

@@ -245,10 +245,15 @@ fn a_map_that_will_expire_can_be_copied_and_imported() {
 
         client.write("PUT", &paths[0], read.clone());
         read["key"] = json!(names[1]);
+        // A change feed adds this member.
+        read["deleted"] = json!(false);
         client.text("POST", &url(target, "write"), &json!({ "writes": [read] }).to_string());
         client.write("POST", &paths[2], until("2998-01-01T00:00:00Z"));
         read.as_object_mut().unwrap().remove("context");
-        client.write("PUT", &paths[2], read.clone());
+        let if_match = format!("If-Match: {}", client.send("GET", &paths[2], &[], "").2);
+        for headers in [&[&if_match[..]][..], &["If-Match: *"], &[]] {
+            assert_eq!(client.send("PUT", &paths[2], headers, &read.to_string()).0, 204, "{headers:?}");
+        }
         read["bucket_type"] = json!("maps");
         read["bucket"] = json!(target);
         read["key"] = json!(names[3]);
@@ -280,7 +285,7 @@ fn a_replacement_is_not_invalid_because_the_ttl_has_changed() {
 }
 
 #[test]
-fn an_added_expiry_time_is_refused_with_a_context_or_an_etag() {
+fn an_added_expiry_time_is_refused() {
     let server = start();
     let client = &mut Client::of(&server);
     let path = &key("maps", "k");
@@ -288,7 +293,4 @@ fn an_added_expiry_time_is_refused_with_a_context_or_an_etag() {
     let mut read = client.get(path);
     read["expires_at"] = FUTURE.into();
     assert_eq!(client.refused("PUT", path, &read), "422 invalid");
-    read.as_object_mut().unwrap().remove("context");
-    let if_match = format!("If-Match: {}", client.send("GET", path, &[], "").2);
-    assert_eq!(client.send("PUT", path, &[&if_match], &read.to_string()).0, 422);
 }

@@ -187,6 +187,7 @@ fn read_replacement(
         b"etag" if context.is_none() => Err("is not checked: also send `context`, or send the tag in If-Match".into()),
         // Reads return these members next to the value.
         b"type" | b"siblings" | b"key" | b"etag" => Ok(()),
+        b"deleted" if matches!(shape::boolean(member), Ok(false)) => Ok(()),
         _ => {
             Err("is unknown or repeated: to replace a map, send `value`, and optionally `context` and `require`".into())
         }
