@@ -16,6 +16,7 @@ use tempfile::TempDir;
 
 use crate::kv_model::rules::{KEY_SIZE_BYTES_MAX, OBJECT_SIZE_BYTES_MAX, SIBLINGS_MAX};
 use crate::service;
+use crate::store::support::open_with;
 use crate::support::{Connection, Server};
 
 /// The time at which tombstones are removed.
@@ -155,7 +156,7 @@ impl Door for Embedded {
             cache_size_bytes: 1024 * 1024,
             ..EmbeddedOptions::new(self.dir.path().join("data"), ActorId(1))
         };
-        let store = Arc::new(EmbeddedStore::open(options).unwrap());
+        let store = Arc::new(open_with(options));
         self.open = Some((store.clone(), Inside::start(store, self.reaping).await));
     }
 }

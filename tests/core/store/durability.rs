@@ -21,7 +21,7 @@ use super::fixtures;
 use super::support::*;
 
 fn open_error(options: EmbeddedOptions) -> OpenError {
-    match EmbeddedStore::open(options) {
+    match try_open(options) {
         Ok(_) => panic!("the store was opened"),
         Err(error) => error,
     }
@@ -541,10 +541,10 @@ fn run_again_after(script: &str, variable: &str, dir: &DirPath) {
 fn a_directory_belongs_to_one_store() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
-    assert!(matches!(open_error(options(dir.path())), OpenError::Locked { .. }));
+    assert!(matches!(EmbeddedStore::open(options(dir.path())), Err(OpenError::Locked { .. })));
     // A closed store still serves reads.
     store.close();
-    assert!(matches!(open_error(options(dir.path())), OpenError::Locked { .. }));
+    assert!(matches!(EmbeddedStore::open(options(dir.path())), Err(OpenError::Locked { .. })));
     drop(store);
     drop(open(dir.path()));
 }

@@ -13,7 +13,7 @@ use ombak::domain::delta::Delta;
 use ombak::domain::selection::LiveCells;
 use ombak::receipt::{FailureKind, StoreError};
 use ombak::store::StoreBase;
-use ombak::store::embedded::{Disk, EmbeddedOptions, EmbeddedStore, SystemDisk};
+use ombak::store::embedded::{Disk, EmbeddedOptions, SystemDisk};
 
 use super::crash_points::{History, options_at};
 use super::support::*;
@@ -132,7 +132,7 @@ fn options_with(dir: &DirPath, disk: Arc<dyn Disk>) -> EmbeddedOptions {
 /// Plays a history until the disk fails. Returns the number of acknowledged steps.
 async fn play(dir: &DirPath, disk: Arc<FaultyDisk>, steps: &[(Delta, LiveCells)]) -> usize {
     let name = object("k");
-    let Ok(store) = EmbeddedStore::open(options_with(dir, disk.clone())) else {
+    let Ok(store) = try_open(options_with(dir, disk.clone())) else {
         assert!(disk.has_failed());
         return 0;
     };

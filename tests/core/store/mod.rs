@@ -17,4 +17,4 @@ mod replicas;
 mod servers;
 mod slow;
 mod suites;
-mod support;
+pub mod support;

@@ -23,6 +23,8 @@ use ombak::receipt::{Receipt, StoreError};
 use ombak::store::embedded::{Disk, EmbeddedOptions, EmbeddedStore, OpenError, RowLimits, SystemDisk};
 use ombak::store::{self, CellPages, Demand, Store};
 
+use crate::support::wait_until;
+
 pub const ACTOR: ActorId = ActorId(7);
 
 /// Options for tests. The store takes little memory, since it is opened often. Every object is spread, so that rows can be
@@ -61,16 +63,17 @@ pub fn small_blocks() -> Arc<dyn Disk> {
     Arc::new(SmallBlocks)
 }
 
-/// Opens a store. It may have been closed just now, while another test started a program. Until that program is loaded it has
-/// inherited our open files, and with them the lock.
+/// Opens a store once its directory is unlocked. After a store is closed, an unfinished scan can still hold the lock. So
+/// can a program that another test is starting, because it inherits our open files until it is loaded.
+pub fn try_open(options: EmbeddedOptions) -> Result<EmbeddedStore, OpenError> {
+    wait_until("the data directory is unlocked", || match EmbeddedStore::open(options.clone()) {
+        Err(OpenError::Locked { .. }) => None,
+        opened => Some(opened),
+    })
+}
+
 pub fn open_with(options: EmbeddedOptions) -> EmbeddedStore {
-    for _ in 0..200 {
-        match EmbeddedStore::open(options.clone()) {
-            Err(OpenError::Locked { .. }) => std::thread::sleep(Duration::from_millis(10)),
-            opened => return opened.unwrap(),
-        }
-    }
-    panic!("{} stays locked", options.dir.display());
+    try_open(options).unwrap()
 }
 
 pub fn open(dir: &DirPath) -> EmbeddedStore {
