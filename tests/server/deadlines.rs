@@ -246,6 +246,8 @@ fn a_map_that_will_expire_can_be_copied_and_imported() {
         client.write("PUT", &paths[0], read.clone());
         read["key"] = json!(names[1]);
         // A change feed adds this member.
+        read["deleted"] = json!(true);
+        assert!(client.send("PUT", &paths[1], &[], &read.to_string()).1.contains("use a DELETE"));
         read["deleted"] = json!(false);
         client.text("POST", &url(target, "write"), &json!({ "writes": [read] }).to_string());
         client.write("POST", &paths[2], until("2998-01-01T00:00:00Z"));

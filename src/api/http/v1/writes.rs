@@ -185,9 +185,9 @@ fn read_replacement(
     shape::members(&body, |name, member| match name {
         b"type" if member.as_binary().is_none_or(|name| name != "map") => Err("must be \"map\"".into()),
         b"etag" if context.is_none() => Err("is not checked: also send `context`, or send the tag in If-Match".into()),
-        // Reads return these members next to the value.
-        b"type" | b"siblings" | b"key" | b"etag" => Ok(()),
-        b"deleted" if matches!(shape::boolean(member), Ok(false)) => Ok(()),
+        b"deleted" if !member.is_atom("false") => Err("must be false: use a DELETE to remove the map".into()),
+        // Reads and feeds return these members next to the value.
+        b"type" | b"siblings" | b"key" | b"etag" | b"deleted" => Ok(()),
         _ => {
             Err("is unknown or repeated: to replace a map, send `value`, and optionally `context` and `require`".into())
         }
