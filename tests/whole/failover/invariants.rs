@@ -124,8 +124,10 @@ fn standby_converges(cluster: &mut Cluster, index: usize, writes: &BTreeSet<u64>
         let (missing, extra) = (writes.difference(&own).count(), own.difference(writes).count());
         // Some events make writes that the load does not track.
         let is_stranded = !episode.may_be_stranded.is_empty() && status.stdout.contains("stranded");
+        // The first of a replacement's two PUTs leaves no number, but it creates a key.
+        let has_extra_key = || !keys(&export(node)).is_subset(&keys(contents));
         match status.has_problem() {
-            true if extra > 0 || is_stranded || may_be_stuck => Ok(true),
+            true if extra > 0 || is_stranded || may_be_stuck || has_extra_key() => Ok(true),
             false if own == *writes => expect_same(&export(node), contents).map(|()| false),
             has_problem => Err(format!("{missing} missing writes, {extra} extra; reports a problem: {has_problem}")),
         }
@@ -191,6 +193,10 @@ fn archive_is_sound(cluster: &mut Cluster) {
 
 fn export(node: &Node) -> BTreeSet<String> {
     node.run(&["export", "--to", "-"]).lines().map(str::to_owned).collect()
+}
+
+fn keys(export: &BTreeSet<String>) -> BTreeSet<String> {
+    export.iter().map(|line| json::parse(line.as_bytes())["key"].to_string()).collect()
 }
 
 fn expect_same(found: &BTreeSet<String>, expected: &BTreeSet<String>) -> Result<(), String> {
