@@ -58,7 +58,9 @@ impl Bench {
     fn new(rows: RowLimits) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let disk = Arc::new(CountingDisk::default());
-        let options = EmbeddedOptions { log_disk: disk.clone(), rows, ..options(dir.path()) };
+        // With less memory, the limit on long names would refuse some requests, depending on when flushes end.
+        let rest_size_bytes = 1 << 30;
+        let options = EmbeddedOptions { log_disk: disk.clone(), rows, rest_size_bytes, ..options(dir.path()) };
         let workbench = Workbench::open(options);
         let service_options = ServiceOptions { map_depth_max: 48, ..service::options() };
         let service = Service::new(workbench.engine.clone(), service_options);
