@@ -13,6 +13,7 @@ use super::index::Index;
 use super::plan::{Plan, Progress};
 use crate::domain::search::IndexId;
 use crate::search::solr::Schema;
+use crate::support::file_lock::FileLock;
 
 /// It is part of the checksum of a payload. So an index of another format is built anew.
 const FORMAT: u64 = 1;
@@ -67,11 +68,11 @@ impl Folder {
 ///
 /// # Errors
 /// While another server has it.
-pub(super) fn lock(dir: &Path) -> Result<Option<File>, &'static str> {
+pub(super) fn lock(dir: &Path) -> Result<Option<FileLock>, &'static str> {
     let Some(data_dir) = dir.parent().and_then(|data_dir| File::open(data_dir).ok()) else { return Ok(None) };
     match data_dir.try_lock() {
         Err(TryLockError::WouldBlock) => Err("this data_dir is in use: another server keeps its search indexes there"),
-        locked => Ok(locked.ok().map(|()| data_dir)),
+        locked => Ok(locked.ok().map(|()| data_dir.into())),
     }
 }
 

@@ -1,6 +1,5 @@
 //! Gives each index its turn, round by round. This has one thread while there is an index, so its futures may block.
 
-use std::fs::File;
 use std::future::pending;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -15,6 +14,7 @@ use super::status::Board;
 use super::writing::Slots;
 use crate::domain::search::{Catalog, IndexId};
 use crate::engine::{Engine, SearchFeed};
+use crate::support::file_lock::FileLock;
 use crate::support::sorting::DynSort;
 use crate::support::telemetry::task::{self, JoinHandle};
 
@@ -74,7 +74,7 @@ async fn follow(engine: &Engine, dir: &Path, board: &Board, stop: &CancellationT
     }
 }
 
-async fn lock(engine: &Engine, dir: &Path, board: &Board) -> Option<File> {
+async fn lock(engine: &Engine, dir: &Path, board: &Board) -> Option<FileLock> {
     loop {
         let reason = match folder::lock(dir) {
             Ok(lock) => return lock,

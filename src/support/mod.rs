@@ -5,6 +5,7 @@ pub(crate) mod budget;
 pub mod door;
 pub mod erlang;
 pub(crate) mod fault;
+pub(crate) mod file_lock;
 pub(crate) mod join;
 #[cfg(feature = "otlp")]
 pub mod otlp;

@@ -12,6 +12,7 @@ use super::log::disk::Disk;
 use super::tree::file_fault::FileFault;
 use super::tree::table_list::FILES_DIR;
 use crate::store::LAST_BACKUP_FILE;
+use crate::support::file_lock::FileLock;
 use crate::support::receipt::StoreError;
 
 /// The format of this release. Formats of later releases are refused.
@@ -115,7 +116,7 @@ impl OpenError {
 /// A data directory that this process has locked.
 pub(super) struct Claim {
     /// The open file of the lock. The directory is locked until it is closed.
-    pub(super) lock: File,
+    pub(super) lock: FileLock,
     pub(super) format: Format,
 }
 
@@ -146,11 +147,11 @@ pub(super) fn claim(dir: &Path, disk: &dyn Disk) -> Result<Claim, OpenError> {
     Ok(Claim { lock: lock(dir)?, format: read_format(dir)? })
 }
 
-/// Locks a directory until the result is closed.
+/// Locks a directory until the result is dropped.
 ///
 /// # Errors
 /// When it is in use.
-pub(super) fn lock(dir: &Path) -> Result<File, OpenError> {
+pub(super) fn lock(dir: &Path) -> Result<FileLock, OpenError> {
     let file = File::options().create(true).truncate(false).write(true).open(dir.join("LOCK"));
     take_lock(dir, file, File::try_lock)
 }
@@ -159,7 +160,7 @@ pub(super) fn lock(dir: &Path) -> Result<File, OpenError> {
 ///
 /// # Errors
 /// When it is in use.
-pub(super) fn lock_shared(dir: &Path) -> Result<Option<File>, OpenError> {
+pub(super) fn lock_shared(dir: &Path) -> Result<Option<FileLock>, OpenError> {
     match File::open(dir.join("LOCK")) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         file => take_lock(dir, file, File::try_lock_shared).map(Some),
@@ -170,9 +171,9 @@ fn take_lock(
     dir: &Path,
     file: io::Result<File>,
     take: fn(&File) -> Result<(), TryLockError>,
-) -> Result<File, OpenError> {
+) -> Result<FileLock, OpenError> {
     match file.map_err(TryLockError::Error).and_then(|file| take(&file).map(|()| file)) {
-        Ok(file) => Ok(file),
+        Ok(file) => Ok(file.into()),
         Err(TryLockError::WouldBlock) => Err(OpenError::Locked { dir: dir.to_owned() }),
         Err(TryLockError::Error(error)) => Err(OpenError::Io { dir: dir.to_owned(), error }),
     }

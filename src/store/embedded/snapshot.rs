@@ -18,6 +18,7 @@ use crate::domain::key::ObjectName;
 use crate::store::maps::{PartitionEntry, PartitionState};
 use crate::store::{OpenObject, RegisterOf, Snapshot, StoreFuture, values_bytes};
 use crate::support::budget::Allowance;
+use crate::support::file_lock::FileLock;
 use crate::support::receipt::StoreError;
 
 const USED_KEYS_TOGETHER: usize = 1024;
@@ -30,12 +31,12 @@ pub(super) struct EmbeddedSnapshot {
     used_keys: TreeRows,
     read: ReadShare,
     /// The lock of a directory that no store has open.
-    _lock: Option<std::fs::File>,
+    _lock: Option<FileLock>,
 }
 
 impl EmbeddedSnapshot {
     /// This reads the end of each table.
-    pub(super) fn new(view: &TreeView, lock: Option<std::fs::File>) -> Self {
+    pub(super) fn new(view: &TreeView, lock: Option<FileLock>) -> Self {
         let (view, read) = view.with_own_cache();
         let names = view.iter(Range::prefix(row_key::names()));
         let map_entries = view.iter(Range::prefix(row_key::all_map_entries()));

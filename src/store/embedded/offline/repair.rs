@@ -36,6 +36,7 @@ use crate::store::embedded::tree::tables::Tables;
 use crate::store::embedded::tree::view::{Range, View};
 use crate::store::embedded::{identity, maps, row_key, row_value, unsecured};
 use crate::store::records::{HISTORY, MAP_GROUP, STANDBY, new_history};
+use crate::support::file_lock::FileLock;
 use crate::support::receipt::StoreError;
 use crate::support::receipt::watermark::LogPosition;
 
@@ -95,7 +96,7 @@ pub(crate) fn repair(
     }
     fs::create_dir(&unfinished).and_then(|()| report.open(&unfinished.join(REPORT))).map_err(io)?;
     faults.iter().for_each(|fault| report.found(fault));
-    if let Err(error) = rebuild(store, options, &tables, lock.try_clone().map_err(io)?, &report) {
+    if let Err(error) = rebuild(store, options, &tables, lock.clone(), &report) {
         remove_dir(&unfinished).map_err(io)?;
         return Err(match error {
             LogError::Replay(error) if error.is_disk_full() => {
@@ -140,7 +141,7 @@ fn rebuild(
     store: &EmbeddedOptions,
     options: &RepairOptions,
     old: &TableFiles,
-    lock: File,
+    lock: FileLock,
     report: &dyn Observer,
 ) -> Result<(), LogError> {
     let salvage = Salvage::new(old)?;

@@ -1,7 +1,5 @@
 //! Takes a snapshot of a data directory, and changes nothing. So it works on a full or read-only disk too.
 
-use std::fs::File;
-
 use super::check::current_format;
 use crate::store::Snapshot;
 use crate::store::embedded::directory::{self, OpenError, TABLES_DIR};
@@ -13,6 +11,7 @@ use crate::store::embedded::prepare;
 use crate::store::embedded::snapshot::EmbeddedSnapshot;
 use crate::store::embedded::tree::batch::Batch;
 use crate::store::embedded::tree::layers::TreeView;
+use crate::support::file_lock::FileLock;
 
 /// All that a start would find. No server can start until the snapshot is dropped.
 ///
@@ -23,7 +22,10 @@ pub(crate) fn snapshot(options: &EmbeddedOptions) -> Result<Box<dyn Snapshot>, O
 }
 
 /// The same for a caller who has locked the directory.
-pub(super) fn snapshot_under(options: &EmbeddedOptions, lock: Option<File>) -> Result<Box<dyn Snapshot>, OpenError> {
+pub(super) fn snapshot_under(
+    options: &EmbeddedOptions,
+    lock: Option<FileLock>,
+) -> Result<Box<dyn Snapshot>, OpenError> {
     let dir = &options.dir;
     directory::refuse_half_repaired(dir)?;
     if let Some(fault) = current_format(dir)? {

@@ -1,7 +1,7 @@
 //! Builds a new store in a folder of the data directory, and moves it into place once it is complete. Until then the
 //! directory has no format, so no release starts on it.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -20,6 +20,7 @@ use crate::store::embedded::tree::layers::TreeView;
 use crate::store::embedded::tree::tables::Tables;
 use crate::store::embedded::unsecured;
 use crate::store::{BulkLoad, Snapshot, StoreBase};
+use crate::support::file_lock::FileLock;
 
 /// Enough for the replay of an archive to go on while a large value is flushed.
 const UNFLUSHED_BYTES_MAX: usize = 128 * 1024 * 1024;
@@ -31,7 +32,7 @@ const SCRATCH_DIR: &str = "scratch";
 /// A locked data directory that is to get a new store.
 pub(crate) struct Staging {
     options: EmbeddedOptions,
-    _lock: File,
+    _lock: FileLock,
 }
 
 impl Staging {

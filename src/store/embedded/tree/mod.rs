@@ -39,7 +39,6 @@ pub(crate) mod waste;
 mod writeback;
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
@@ -58,6 +57,7 @@ use self::memtable::{Memtable, SequenceNumber};
 use self::table_set::TableSet;
 use self::tables::{TableCounts, Tables};
 use crate::store::pacing::Pacer;
+use crate::support::file_lock::FileLock;
 use crate::support::receipt::StoreError;
 use crate::support::receipt::watermark::LogPosition;
 
@@ -89,7 +89,7 @@ struct Inner {
     #[cfg(test)]
     layouts: Mutex<Vec<tables::Layout>>,
     // The tree holds the lock of the directory, because a scan may outlive the store and still needs the tables.
-    _lock: File,
+    _lock: FileLock,
 }
 
 /// Tables and memtables that were replaced and may still have readers.
@@ -120,7 +120,7 @@ const WRITES_PER_GENERATION: u64 = 64;
 
 impl Tree {
     /// A tree over the given tables. `lock` is the lock of the data directory.
-    pub(crate) fn new(tables: Tables, recent_size_bytes_max: usize, lock: File) -> Self {
+    pub(crate) fn new(tables: Tables, recent_size_bytes_max: usize, lock: impl Into<FileLock>) -> Self {
         let layers = Layers { garbage: tables.garbage.clone(), ..Layers::over(Arc::new(tables.current())) };
         Self(Arc::new(Inner {
             tables,
@@ -135,7 +135,7 @@ impl Tree {
             held_bytes: AtomicUsize::new(0),
             #[cfg(test)]
             layouts: Mutex::default(),
-            _lock: lock,
+            _lock: lock.into(),
         }))
     }
 
