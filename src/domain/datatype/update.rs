@@ -68,7 +68,8 @@ pub(crate) fn resolve_with(
     // Most fields get their presence and one more cell.
     let expected = if let Operation::Map(map) = operation.borrow() { 2 * map.updates.len() } else { 1 };
     let puts = Puts::new(request.dot, expected);
-    let mut update = Update { request, ignores_absent, seen: seen.borrow(), puts, floors: Floors::default() };
+    let floors = Floors::default();
+    let mut update = Update { request, ignores_absent, seen: seen.borrow(), puts, floors, replaced: Vec::new() };
     let root = Path::root();
     match operation.borrow() {
         Operation::Counter(amount) => update.increment(root, *amount)?,
@@ -77,6 +78,7 @@ pub(crate) fn resolve_with(
         Operation::Hll(elements) => update.add_to_estimate(elements),
         Operation::Map(operation) => update.map(&root, operation)?,
     }
+    update.erase_replaced();
     update.replace_tombstones();
     let Update { puts, floors, .. } = update;
     drop((operation, seen));
@@ -90,6 +92,8 @@ struct Update<'a> {
     seen: &'a LiveCells,
     puts: Puts,
     floors: Floors,
+    /// The register cells of other actors that assignments have read and replaced.
+    replaced: Vec<(CellKey, Dot)>,
 }
 
 impl Update<'_> {
@@ -179,16 +183,29 @@ impl Update<'_> {
     /// again under the new dot (`ARCHITECTURE.md#the-model`).
     fn assign(&mut self, path: Path, value: &Option<Bytes>) {
         let key = CellKey { path, element: Element::Register };
-        let winner = self.live(&key).filter_map(|cell| match &cell.payload {
-            Payload::Register(register) => Some(register),
-            _ => None,
-        });
+        let mut winner = None;
+        for cell in self.seen.at(&key).iter().filter(|cell| !self.floors.cover(&cell.key, cell.dot)) {
+            if let Payload::Register(register) = &cell.payload {
+                winner = winner.max(Some(register));
+            }
+            if cell.dot.actor != self.request.dot.actor {
+                self.replaced.push((key.clone(), cell.dot));
+            }
+        }
         let assigned = self.request.assigned;
-        let register = match winner.max() {
+        let register = match winner {
             Some(winner) if winner.assigned >= assigned => winner.clone(),
             _ => RegisterValue { assigned, value: value.clone() },
         };
         self.puts.insert(key, Payload::Register(register));
+    }
+
+    /// Removes the replaced register values, so that they leave the store and its backups. This comes last, because a
+    /// second assignment of the same register must still see them.
+    fn erase_replaced(&mut self) {
+        while let Some((key, dot)) = self.replaced.pop() {
+            self.floors.raise(FloorTarget::Element(key), &CausalContext::from_iter([dot]));
+        }
     }
 
     /// Disables a flag. It is no error if the flag is not enabled.

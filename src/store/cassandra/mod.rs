@@ -49,6 +49,7 @@ mod listed_removals;
 mod long_names;
 mod marked_presence;
 mod milestones;
+mod moved_registers;
 mod names;
 mod page_size;
 mod pending;

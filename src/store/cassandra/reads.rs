@@ -182,9 +182,10 @@ impl Reader {
             look.values.extend(content.iter().filter(|cell| cell.key.is_same(key)).cloned());
             return Ok(());
         }
-        let selected = SelectedContent { paths: Vec::new(), places: vec![rows::content_place(key)] };
+        let selections = [Selection::Key(key.clone())];
         let writers: Vec<ActorId> = look.shown.writers_of_content().collect();
-        look.values.extend(self.find_content(&rows::partition(name), &selected, &writers, effort).await?);
+        let cells = self.find_content(name, &selections, &writers, effort).await?;
+        look.values.extend(cells.into_iter().filter(|cell| cell.key.is_same(key)));
         Ok(())
     }
 
@@ -449,14 +450,41 @@ impl Reader {
         }
         if !is_whole {
             let writers: Vec<ActorId> = Shown::by(&rows)?.writers_of_content().collect();
-            cells.extend(self.find_content(&partition, &content, &writers, effort).await?);
+            cells.extend(self.find_content(name, selections, &writers, effort).await?);
         }
         cells.retain(|cell| selections.iter().any(|selection| selection.takes(&cell.key)));
         Ok(Found { cells, siblings, arrived })
     }
 
-    /// Reads the selected cells of a large content.
+    /// Reads the selected cells of a large content, and the presence of selected registers.
     async fn find_content(
+        &self,
+        name: &ObjectName,
+        selections: &[Selection],
+        writers: &[ActorId],
+        effort: Effort,
+    ) -> Result<Vec<Cell>, StoreError> {
+        let mut content = SelectedContent::of(selections);
+        for selection in selections {
+            if let Selection::Key(CellKey { path, element: Element::Register }) = selection {
+                content.places.push(rows::content_place(&CellKey { path: path.clone(), element: Element::Presence }));
+            }
+        }
+        content.places.dyn_sort();
+        content.places.dedup();
+        let mut cells = self.content_of_writers(&rows::partition(name), &content, writers, effort).await?;
+        // A selection may ask for the presence alone.
+        let asks_for_value = |field: &Path| {
+            let value = CellKey { path: field.clone(), element: Element::Register };
+            content.paths.iter().any(|path| value.path.is_within(path))
+                || content.places.binary_search(&rows::content_place(&value)).is_ok()
+        };
+        self.complete_registers(name, &mut cells, asks_for_value, effort).await?;
+        Ok(cells)
+    }
+
+    /// Reads the selected rows of each writer, at a moment of its own.
+    pub(super) async fn content_of_writers(
         &self,
         partition: &Partition,
         content: &SelectedContent<'_>,
@@ -552,7 +580,18 @@ impl Look {
                     arrived.list(&mut listed, &values, &context, &shown);
                     RemoteCells { arrived, first_context: context, listed, has_pages: false }
                 });
-                Box::new(ContentPages { reader, name, path, rows, from, at, shown, remote, patience })
+                Box::new(ContentPages {
+                    reader,
+                    name,
+                    path,
+                    rows,
+                    from,
+                    last_reread: None,
+                    at,
+                    shown,
+                    remote,
+                    patience,
+                })
             }
         };
         (LiveCells::new(values), pages)
@@ -594,6 +633,8 @@ struct ContentPages {
     path: Path,
     rows: Merged<Bytes>,
     from: Option<CellKey>,
+    /// The last register that the previous page has [read again](super::moved_registers).
+    last_reread: Option<Path>,
     /// The state of this server when the heads were read, and their writes.
     at: Beginning,
     shown: Shown,
@@ -623,6 +664,10 @@ impl CellPages for ContentPages {
                 for row in self.reader.decode(&rows::partition(&self.name), rows, effort).await? {
                     cells.push(rows::cell(&row)?);
                 }
+                // The page may have ended between the presence of a register and its value.
+                cells.retain(|cell| Some(&cell.key.path) != self.last_reread.as_ref());
+                let reread = self.reader.complete_registers(&self.name, &mut cells, |_| true, effort).await?;
+                self.last_reread = reread.into_iter().next_back();
                 // Count after filtering, because a skip can reread rows that were already counted.
                 cells.retain(|cell| is_in_part(cell, &self.path, self.from.as_ref()));
                 cells.iter().for_each(|cell| self.shown.count(cell.dot));

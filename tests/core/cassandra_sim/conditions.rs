@@ -3,12 +3,13 @@
 use std::cell::Cell;
 use std::time::Duration;
 
+use ombak::message::generated::map_field::MapFieldType;
 use ombak::store::cassandra::database::{Consistency, DatabaseError, Table};
 use tokio::time::{Instant, sleep};
 
 use super::cluster::{Call, Cluster, Message, Network, TestClock};
 use super::front::Front;
-use crate::requests::{counter, update};
+use crate::requests::{change_numbers, counter, field, in_counter, in_register, map, update};
 
 const WRITE_TIME: Duration = Duration::from_millis(100);
 
@@ -76,4 +77,25 @@ async fn a_busy_server_does_not_starve_another() {
         is_over.set(true);
     };
     tokio::join!(continuous, occasional);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_condition_finds_a_register_of_a_large_map_while_another_server_assigns_it() {
+    let mut equals = Vec::new();
+    prost::encoding::message::encode(1, &field("r", MapFieldType::Register), &mut equals);
+    prost::encoding::bytes::encode(3, &b"v".to_vec(), &mut equals);
+    let mut require = Vec::new();
+    prost::encoding::bytes::encode(1002, &equals, &mut require);
+    for delay_ms in (5..100).step_by(10) {
+        let [one, other] = shop(Network::Calm, 1, true).await;
+        let large = map(&[], &[in_register("r", "v"), change_numbers("s", 0..300, 0..0)]);
+        one.ask(&update("maps", "m", large)).await.unwrap();
+        one.link.delay_reads(Duration::from_millis(10));
+        let assigning = async {
+            sleep(Duration::from_millis(delay_ms)).await;
+            other.ask(&update("maps", "m", map(&[], &[in_register("r", "v")]))).await.unwrap();
+        };
+        let increment = update("maps", "m", map(&[], &[in_counter("n", 1)]));
+        tokio::join!(one.ask_with(&increment, &require), assigning).0.unwrap();
+    }
 }

@@ -40,6 +40,40 @@ async fn a_removed_register_does_not_get_its_old_value_back() {
     assert_eq!(fields.iter().map(|entry| entry.field.name()).collect::<Vec<_>>(), [b"f"]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_assignment_erases_the_value_of_another_server() {
+    let [one, other] = Front::two().await;
+    send(&one, update("maps", "k", map(&[], &[in_register("r", "secret")]))).await;
+    send(&other, update("maps", "k", map(&[], &[in_register("r", "new")]))).await;
+    let rows = one.cluster.object().rows();
+    let has = |text: &str| {
+        rows.iter().flat_map(|row| row.columns.iter().flatten()).any(|it| it.value.ends_with(text.as_bytes()))
+    };
+    assert_eq!((has("secret"), has("new")), (false, true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_of_a_large_map_has_each_register_while_another_server_assigns_it() {
+    let names: Vec<_> = (0..300).map(|number| format!("{number:03}")).collect();
+    let assign = |value| {
+        let registers: Vec<_> = names.iter().map(|name| in_register(name, value)).collect();
+        update("maps", "k", map(&[], &registers))
+    };
+    for delay_ms in (5..60).step_by(10) {
+        let [one, other] = Front::two().await;
+        send(&one, assign("old")).await;
+        one.link.delay_reads(Duration::from_millis(10));
+        let writing = async {
+            sleep(Duration::from_millis(delay_ms)).await;
+            send(&other, assign("new")).await;
+        };
+        let ((value, _), ()) = tokio::join!(fetched(&one, "maps"), writing);
+        let fields = value.unwrap().map_value;
+        assert_eq!(fields.len(), names.len());
+        assert!(fields.iter().all(|entry| entry.register_value().len() == 3), "after {delay_ms} ms");
+    }
+}
+
 /// Without a publication, as after a crash, the reader waits until the write is too old to be acknowledged.
 #[tokio::test(start_paused = true)]
 async fn a_context_covers_a_write_that_has_lost_a_row_whether_its_server_publishes_or_not() {

@@ -116,7 +116,12 @@ proptest! {
                     let is_replaced = delta.puts.iter().any(|put| {
                         put.key == cell.key && put.dot.actor == cell.dot.actor && put.dot.time > cell.dot.time
                     });
-                    prop_assert!(reading.saw.contains(&cell.dot) || is_replaced, "{:?}", cell);
+                    // An assignment replaces the values that its own replica has, whatever its context.
+                    let was_read = whole(&attempt.before).at(&cell.key).iter().any(|read| {
+                        read.dot.actor == cell.dot.actor && read.dot.time >= cell.dot.time
+                    });
+                    let is_assigned = cell.key.element == Element::Register && delta.puts.iter().any(|put| put.key == cell.key);
+                    prop_assert!(reading.saw.contains(&cell.dot) || is_replaced || (is_assigned && was_read), "{:?}", cell);
                 }
             }
         }

@@ -11,7 +11,7 @@ use super::restored;
 use crate::dumps::*;
 use crate::grpc_client as maps;
 use crate::grpc_client::everything;
-use crate::requests::{get, put, set, update, update_with};
+use crate::requests::{get, in_register, map, put, set, update, update_with};
 use crate::support::{Server, http_get};
 
 fn values(server: &Server, key: &str) -> Vec<bytes::Bytes> {
@@ -184,4 +184,29 @@ fn a_file_is_private_is_counted_by_the_metric_and_may_lack_users() {
     assert!(!has_user(&fs::read(&file).unwrap()) && has_user(&backup(embedded(&server.data_dir), &[])));
     let output = embedded(&file.with_extension("new")).args(["restore", "--from"]).arg(&file).output().unwrap();
     assert!(succeeded(output).contains("security is off"));
+}
+
+#[test]
+fn an_assignment_after_a_restore_erases_the_old_value() {
+    // Random text stays recognizable in compressed blocks.
+    let mut random = fastrand::Rng::with_seed(1);
+    let secret: String = std::iter::repeat_with(|| random.alphanumeric()).take(5000).collect();
+    let assign = |server: &Server, key, value| {
+        done(&mut server.connect(), &update("maps", key, map(&[], &[in_register("r", value)])));
+    };
+    let original = Server::start();
+    assign(&original, "packed", &secret[..100]);
+    assign(&original, "spread", &secret);
+    let (_dir, server) = restored(&backup(embedded(&original.data_dir), &[]));
+    let copies_of_secret = || {
+        server.printed(&["compact"]);
+        let dump = zstd::decode_all(&backup(embedded(&server.data_dir), &[])[..]).unwrap();
+        let tables = fs::read_dir(server.data_dir.join("rows/tables")).unwrap();
+        let tables: Vec<u8> = tables.flat_map(|file| fs::read(file.unwrap().path()).unwrap_or_default()).collect();
+        [dump, tables].map(|bytes| bytes.windows(20).any(|part| *part == secret.as_bytes()[40..60]))
+    };
+    assert_eq!(copies_of_secret(), [true, true]);
+    assign(&server, "packed", "gone");
+    assign(&server, "spread", "gone");
+    assert_eq!(copies_of_secret(), [false, false]);
 }
