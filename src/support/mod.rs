@@ -1,5 +1,6 @@
 //! Building blocks that do not depend on the data model: listeners, TLS, telemetry, memory budgets and Erlang terms.
 
+pub(crate) mod activity;
 mod aliases;
 pub(crate) mod budget;
 pub mod door;

@@ -15,7 +15,9 @@ use super::generated::{self as pb, RECORD_KEY};
 use crate::domain::cell::{Cell, Path};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::next_page;
+use crate::store::pacing::Pacer;
 use crate::store::{OpenObject, Snapshot, records};
+use crate::support::activity;
 use crate::support::budget::{Allowance, Reservation};
 use crate::support::receipt::StoreError;
 use crate::support::spill::{Spill, Waiting};
@@ -50,7 +52,9 @@ impl Backup {
     pub(crate) fn start(snapshot: Box<dyn Snapshot>, without_security: bool, memory: Allowance, spill: Spill) -> Self {
         let (chunks, receiver) = mpsc::channel(1);
         let (records, (ready, path, manifest)) = (Vec::with_capacity(2 * CHUNK_BYTES), Default::default());
-        let mut encoder = Encoder { snapshot, chunks: chunks.clone(), memory, spill, ready, records, path, manifest };
+        let pacer = Pacer::begin();
+        let mut encoder =
+            Encoder { snapshot, chunks: chunks.clone(), memory, spill, pacer, ready, records, path, manifest };
         let reading = async move {
             let read = tokio::select! {
                 read = encoder.run(without_security) => read,
@@ -77,6 +81,7 @@ struct Encoder {
     chunks: mpsc::Sender<Result<Chunk, DumpError>>,
     memory: Allowance,
     spill: Spill,
+    pacer: Pacer,
     /// The chunks that are complete, and not sent yet.
     ready: Vec<Chunk>,
     records: Vec<u8>,
@@ -169,14 +174,16 @@ impl Encoder {
         Ok(())
     }
 
-    /// Gives the memory back, and then waits until the caller takes the complete chunks.
+    /// Gives the memory back, gives way to clients, and then waits until the caller takes the complete chunks.
     async fn send(&mut self) -> Result<(), DumpError> {
         let kept = Some(self.memory.hand_over()).filter(|_| self.spill.end_round());
         if let Some((last, kept)) = self.ready.last_mut().zip(kept) {
             last.memory = kept;
         }
         for chunk in mem::take(&mut self.ready) {
+            self.pacer.rest(if activity::is_idle() { 0.0 } else { 1.0 }).await;
             self.chunks.send(Ok(chunk)).await.map_err(|_| DumpError::Ended)?;
+            self.pacer = Pacer::begin();
         }
         Ok(())
     }

@@ -12,6 +12,7 @@ use tracing::span::EnteredSpan;
 use tracing::{Instrument, Level, Span, debug_span, span_enabled};
 
 use super::operation::Operation;
+use crate::support::activity;
 
 /// The target of the spans of requests. The targets of the spans inside them begin with it.
 pub(crate) const REQUEST: &str = "ombak::request";
@@ -101,6 +102,7 @@ fn add_time_since(began: Instant) {
 /// the time.
 #[inline(always)]
 pub(crate) fn in_store<T>(work: impl FnOnce() -> T) -> T {
+    activity::note_request();
     let _timer = is_listened_to().then(|| StoreTimer { began: Instant::now(), _span: store_span().entered() });
     work()
 }
@@ -119,6 +121,7 @@ impl Drop for StoreTimer {
 
 /// Does the same for a store that answers over a network.
 pub(crate) fn in_remote_store<T>(work: impl Future<Output = T>) -> impl Future<Output = T> {
+    activity::note_request();
     if !is_listened_to() {
         return Either::Left(work);
     }

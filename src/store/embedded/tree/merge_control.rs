@@ -13,6 +13,7 @@ use super::writeback::{Syncs, Writeback};
 use crate::store::embedded::disk_space::DiskSpace;
 use crate::store::embedded::throttle::{FREE_RUNS, RUNS_PRESSING};
 use crate::store::pacing::{self, Pacer, SLACK_IF_AWAITED};
+use crate::support::activity;
 
 /// How a merge ranks against requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -81,7 +82,7 @@ impl MergeControl {
     pub(super) fn slack(&self) -> f64 {
         let slack = pacing::slack(self.new_runs.load(Ordering::Relaxed), RUNS_PRESSING);
         match self.current().priority {
-            _ if self.is_hurried() => 0.0,
+            _ if self.is_hurried() || activity::is_idle() => 0.0,
             Priority::Ordered => slack.min(SLACK_IF_AWAITED),
             Priority::Optional | Priority::Needed => slack,
         }
