@@ -1,4 +1,4 @@
-//! Power failures while a set that has lost most of its members is copied to a new id.
+//! Power failures while a set with many scattered tombstones is copied to a new id.
 
 use fastrand::Rng;
 use ombak::message::Reply;
@@ -12,6 +12,8 @@ use crate::scratch;
 use crate::support::{Server, sized, stop, wait_until};
 
 const REMOVED: usize = 11_000;
+/// After so many reads, a cleanup is worthwhile.
+const READS: usize = 25;
 
 fn members(server: &Server) -> Vec<bytes::Bytes> {
     let Reply::DtFetch(reply) = server.connect().ask(&fetch("sets", "k")) else { panic!("the fetch failed") };
@@ -36,11 +38,14 @@ fn interrupt_cleanup(names: &[&str]) -> Option<(Run, TempDir)> {
     let server = start();
     server.connect().ask(&update("sets", "k", set(&[], removed)));
     Marks::of(&run.journal).note(b"removed");
-    wait_until("the copy has begun", || server.metric("ombak_store_rows_put_total") > 100.0);
+    wait_until("the copy has begun", || {
+        assert_eq!(members(&server), kept);
+        server.metric("ombak_store_rows_put_total") > 100.0
+    });
     stop(server);
-    // The next server deletes that copy. The read meets the tombstones and starts a cleanup, which `compact` waits for.
+    // The next server deletes that copy. The reads meet the tombstones and start a cleanup, which `compact` waits for.
     let server = start();
-    assert_eq!(members(&server), kept);
+    (0..READS).for_each(|_| assert_eq!(members(&server), kept));
     server.printed(&["compact"]);
     let was_unfinished = server.metric("ombak_store_rows_put_total") > 100.0;
     stop(server);
@@ -49,7 +54,10 @@ fn interrupt_cleanup(names: &[&str]) -> Option<(Run, TempDir)> {
 
 #[test]
 fn a_power_failure_during_a_cleanup_changes_no_member() {
-    let names: Vec<_> = (0..21_000).map(|number| format!("{number:05}")).collect();
+    // The removed members come first, and lie between the others.
+    let mut names: Vec<_> = (0..21_000).map(|number| format!("{number:05}")).collect();
+    Rng::with_seed(1).shuffle(&mut names);
+    names[REMOVED..].sort();
     let names: Vec<_> = names.iter().map(String::as_str).collect();
     let (run, _dir) = (0..20).find_map(|_| interrupt_cleanup(&names)).expect("no cleanup was interrupted");
     let journal = Journal::read(&run.journal);

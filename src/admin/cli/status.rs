@@ -9,7 +9,7 @@ use serde_json::json;
 use super::call::call;
 use super::node::TimeoutArgs;
 use super::outcome::PROBLEM;
-use super::status_summary::summary;
+use super::status_summary::{memory_advice, summary};
 use super::{CliError, Outcome};
 use crate::admin::control::{self, ControlReply, Notice, Request};
 use crate::support::telemetry::health::RESUMES_BY_ITSELF;
@@ -83,6 +83,7 @@ pub(super) async fn report(args: &StatusArgs, data_dir: &Path) -> Result<Outcome
         }
         measures.iter().for_each(|(what, number)| counts.push_str(&format!("{number} {what}\n")));
     }
+    counts.extend(memory_advice(&metrics));
     for file in damaged {
         counts.push_str(&format!("{file} is damaged, and some requests fail: see `ombak repair --help`\n"));
     }

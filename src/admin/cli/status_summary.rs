@@ -29,7 +29,18 @@ pub(super) fn summary(uptime_s: u64, metrics: &Json) -> String {
         nonzero("ombak_store_write_limit_bytes")
             .map(|rate| format!("writes are limited to {}/s until compaction catches up", HumanBytes(rate))),
         nonzero("ombak_store_writers_waiting").map(|count| format!("writes waiting for memory: {count}")),
+        nonzero("ombak_store_sweeps_pending").map(|count| format!("large removals in progress: {count}")),
         nonzero("ombak_panics_total").map(|count| format!("internal errors since startup: {count} (see the log)")),
     ];
     lines.into_iter().flatten().map(|line| line + "\n").collect()
+}
+
+/// Says how much memory the store needs, if it has less.
+pub(super) fn memory_advice(metrics: &Json) -> Option<String> {
+    let needed_bytes = metrics["ombak_store_memory_needed_bytes"].as_u64()?;
+    let limit_bytes = metrics["ombak_store_memory_max_bytes"].as_u64()?;
+    (needed_bytes > limit_bytes).then(|| {
+        let [needed, limit] = [needed_bytes, limit_bytes].map(HumanBytes);
+        format!("reads are slower because the data needs {needed} of memory, but store_memory_bytes_max is {limit}\n")
+    })
 }

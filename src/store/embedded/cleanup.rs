@@ -1,25 +1,29 @@
-//! A *cleanup* moves the rows of one data type to a new id, so that its scans no longer meet old tombstones.
+//! A *cleanup* moves the cells of one data type to a new id, so that its scans no longer meet old tombstones. Scans
+//! [jump over](super::tree::empty_ranges) long runs of tombstones, so it is needed only for those that lie scattered
+//! between live rows, and to pack an object that has shrunk.
 //!
-//! The flusher runs one cleanup at a time, in small steps, and runs no [sweep](super::objects::sweep) meanwhile:
+//! The flusher runs one cleanup at a time, in small steps:
 //!
 //! 1. **Count** the rows and tombstones, to decide whether a copy is worthwhile.
-//! 2. **Copy** the cells, floors and pending sweeps. Readers still use the old id, and writers change both copies.
+//! 2. **Copy** the cells. Readers still use the old id, and writers change both copies.
 //! 3. **Switch** the header to the new id, and queue a sweep of the old one. A small object is packed again.
+//!
+//! Removed rows are never copied: no copy begins while the object has a floor, and a new floor cancels the copy.
 //!
 //! No step is logged, because no step changes the object's value. A sweep of the new id is stored before the first
 //! copied row. After a crash, that sweep deletes the copy unless the header refers to it.
 
 use bytes::Bytes;
 
-use super::commit::{Commits, Queue};
+use super::commit::Commits;
 use super::objects::copy::{ActiveCopy, CopyIds, has_sweeps};
 use super::objects::header::Header;
-use super::objects::sweep::{StepOutcome, Sweeper};
-use super::row_key::{self, CELLS, QUEUE, RowKey};
+use super::objects::sweep::StepOutcome;
+use super::row_key::{self, CELLS, RowId, RowKey};
 use super::row_value;
+use super::tree::batch::Queued;
 use super::tree::changes::ChangedRows;
 use super::tree::layers::{Page, TreeView};
-use super::tree::memtable::SequenceNumber;
 use super::tree::view::{Range, View};
 use super::tree::waste::Waste;
 use crate::domain::cell::Path;
@@ -43,7 +47,7 @@ pub(super) struct Cleanup {
 #[derive(Clone, Copy)]
 enum Phase {
     Count(Counts),
-    Copy { table: u8 },
+    Copy,
     Switch,
 }
 
@@ -83,7 +87,7 @@ impl Cleanup {
     pub(super) fn step(&mut self, commits: &Commits, view: &TreeView) -> StepOutcome {
         let outcome = match self.phase {
             Phase::Count(counts) => self.count(commits, view, counts),
-            Phase::Copy { table } => self.copy(commits, view, table),
+            Phase::Copy => self.copy(commits, view),
             Phase::Switch => self.switch(commits, view),
         };
         let outcome = outcome.unwrap_or_else(|error| {
@@ -91,11 +95,10 @@ impl Cleanup {
             self.postpone(commits, u64::MAX)
         });
         if outcome == StepOutcome::Finished && !matches!(self.phase, Phase::Count(_)) {
-            commits.queue().copy = None;
-            // If these sweeps cannot be read now, the next startup finds them.
-            let sweeps = Sweeper::load(&commits.tree.view(), &row_key::table_of(QUEUE, self.ids.to));
-            // They go first, because a repair mistakes a copy for an unfinished one until its root has been swept.
-            sweeps.into_iter().flatten().rev().for_each(|sweep| commits.queue().sweeps.push_front(sweep));
+            let mut queue = commits.queue();
+            queue.copy = None;
+            // It goes first, because a repair mistakes a copy for an unfinished one until this sweep has ended.
+            queue.sweeps.add_first(self.sweep_of(self.ids.to));
         }
         outcome
     }
@@ -106,15 +109,19 @@ impl Cleanup {
         StepOutcome::Finished
     }
 
-    fn next_page(&mut self, commits: &Commits, view: &TreeView, table: u8) -> Result<Page, StoreError> {
-        let prefix = row_key::table_of(table, self.ids.from);
+    fn sweep_of(&self, id: RowId) -> Queued {
+        row_value::queued_sweep(id, &Path::root(), &self.name)
+    }
+
+    fn next_page(&mut self, commits: &Commits, view: &TreeView) -> Result<Page, StoreError> {
+        let prefix = row_key::table_of(CELLS, self.ids.from);
         let page = view.page(Range::prefix(&prefix), self.after.as_deref(), commits.limits.rows_swept_per_step_max)?;
         self.after.clone_from(&page.resume_after);
         Ok(page)
     }
 
     fn count(&mut self, commits: &Commits, view: &TreeView, mut counts: Counts) -> Result<StepOutcome, StoreError> {
-        let page = self.next_page(commits, view, CELLS)?;
+        let page = self.next_page(commits, view)?;
         counts.tombstones += page.tombstones as u64;
         for size_bytes in page.rows.iter().map(|(key, value)| (key.len() + value.len()) as u64) {
             counts.live += 1 + size_bytes / ROW_BYTES;
@@ -122,28 +129,36 @@ impl Cleanup {
         }
         self.phase = Phase::Count(counts);
         // Stopping here keeps the cost of counting in proportion to the waste, however large the object is.
-        if counts.live > self.waste.rows() {
+        let packed_max = commits.limits.packed_cells_max as u64 / 2;
+        if counts.live > packed_max.max(self.waste.repeated) {
             return Ok(self.postpone(commits, counts.live / 2));
         }
         if self.after.is_some() {
             return Ok(StepOutcome::GoesOn);
         }
-        let is_worthwhile = counts.tombstones > counts.live || self.waste.skipped > SKIPS_PER_MOVED_ROW * counts.live;
+        let is_worthwhile = counts.live <= packed_max
+            || counts.tombstones + self.waste.once > counts.live
+            || self.waste.repeated > SKIPS_PER_MOVED_ROW * counts.live;
         if !is_worthwhile || commits.space().admit_compaction(counts.live_bytes).is_err() {
             return Ok(self.postpone(commits, counts.live / 2));
         }
+        let stored = view.get(&self.name.row)?;
         let object = row_key::parse_name(self.name.whole.as_ref().unwrap_or(&self.name.row))?;
-        let (key, value) = row_value::queued_sweep(self.ids.to, &Path::root(), &self.name);
+        let (key, value) = self.sweep_of(self.ids.to);
         let mut queue = commits.queue();
+        let header = Header::latest(&queue.active, &self.name, stored, self.ids.from)?;
+        if header.is_none_or(|header| header.floors > 0) {
+            return Ok(self.postpone(commits, counts.live / 2));
+        }
         let written_at = commits.write_unlogged(&queue, ChangedRows::from([(key, Some(value))]));
         queue.copy = Some(ActiveCopy { object, ids: self.ids, written_at });
-        self.phase = Phase::Copy { table: CELLS };
+        self.phase = Phase::Copy;
         Ok(StepOutcome::GoesOn)
     }
 
-    fn copy(&mut self, commits: &Commits, view: &TreeView, table: u8) -> Result<StepOutcome, StoreError> {
+    fn copy(&mut self, commits: &Commits, view: &TreeView) -> Result<StepOutcome, StoreError> {
         let mut copies = Vec::new();
-        for (source, value) in self.next_page(commits, view, table)?.rows {
+        for (source, value) in self.next_page(commits, view)?.rows {
             copies.push((self.ids.copy_row(&source, value)?, source));
         }
         let has_room = commits.long_keys.has_room(&commits.tree, copies.iter().map(|(_, key)| key.len()))
@@ -158,7 +173,7 @@ impl Cleanup {
         rows.extend(copies.into_iter().map(|((key, value), _)| (key, Some(value))));
         commits.write_unlogged(&queue, rows);
         if self.after.is_none() {
-            self.phase = if table == CELLS { Phase::Copy { table: QUEUE } } else { Phase::Switch };
+            self.phase = Phase::Switch;
         }
         Ok(StepOutcome::GoesOn)
     }
@@ -176,31 +191,21 @@ impl Cleanup {
             return Ok(StepOutcome::PutOff);
         }
         commits.tree.garbage().objects.reset(&self.name.row);
-        let Some(mut header) = self.current_header(&queue, stored)? else { return Ok(StepOutcome::Finished) };
+        let Some(mut header) = Header::latest(&queue.active, &self.name, stored, self.ids.from)? else {
+            return Ok(StepOutcome::Finished);
+        };
         header.data_type = Some(self.ids.to);
         let mut rows = ChangedRows::new();
         let has_all_rows = first_page.resume_after.is_none() && written_at <= view.sequence();
         if has_all_rows && header.try_pack(&first_page.rows, commits.limits)? {
             rows.extend(first_page.rows.into_iter().map(|(key, _)| (key, None)));
         }
-        let (key, value) = row_value::queued_sweep(self.ids.from, &Path::root(), &self.name);
-        queue.sweeps.push_back((key.clone(), value.clone()));
+        let (key, value) = self.sweep_of(self.ids.from);
+        queue.sweeps.add((key.clone(), value.clone()));
         rows.extend([(key, Some(value)), (self.name.row.clone(), Some(header.encode(&self.name)))]);
         queue.swept_at = commits.write_unlogged(&queue, rows);
         queue.copy = None;
-        drop(queue);
-        // Deletes during the copy may have left tombstones under the new id.
-        let deleted = first_page.tombstones as u64;
-        commits.tree.garbage().objects.add(&self.name.row, Waste { deleted, skipped: 0 });
         Ok(StepOutcome::Finished)
-    }
-
-    /// The header including writes since `stored` was read, so that a busy object cannot delay the switch. `None` if
-    /// the data type has been removed.
-    fn current_header(&self, queue: &Queue, stored: Option<Bytes>) -> Result<Option<Header>, StoreError> {
-        let row = queue.active.get(&self.name.row, SequenceNumber(u64::MAX)).map_or(stored, |version| version.value);
-        let header = row.as_ref().map(Header::of_row).transpose()?;
-        Ok(header.filter(|header| header.spread_data_type() == Some(self.ids.from)))
     }
 }
 

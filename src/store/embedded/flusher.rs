@@ -7,15 +7,12 @@ use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 use std::{mem, thread};
 
-use bytes::Bytes;
-
 use super::cleanup::Cleanup;
 use super::commit::{Commits, Queue};
 use super::disk_space::Work;
 use super::metadata;
-use super::objects::sweep::{Step, StepOutcome, Sweeper};
-use super::tree::layers::Tombstones;
-use super::tree::memtable::{Memtable, SequenceNumber};
+use super::objects::sweep::StepOutcome;
+use super::tree::memtable::Memtable;
 use super::tree::transient::TransientRows;
 use crate::domain::dot::Time;
 use crate::store::pacing::{HOLD_INTERVAL, RemovalPacer};
@@ -26,6 +23,10 @@ use crate::support::receipt::{FailureKind, StoreError};
 const PUT_OFF: Duration = Duration::from_millis(1);
 /// The interval at which the flusher checks whether readers still hold flushed memtables.
 const LET_GO_INTERVAL: Duration = Duration::from_millis(50);
+/// However busy the store is, sweeps may fill this part of each memtable before it is flushed.
+const SWEPT_PART: usize = 8;
+/// The memory that a step of a sweep adds to the memtable besides its keys, at most.
+const STEP_BYTES: usize = 48 * 1024;
 
 /// The thread's state.
 pub(super) struct Flusher<'a> {
@@ -35,8 +36,10 @@ pub(super) struct Flusher<'a> {
     /// Paces the sweep while it has work.
     pacer: Option<RemovalPacer>,
     cleanup: Option<Cleanup>,
-    /// The steps that sweeps may take before another cleanup begins, so that neither starves the other.
-    sweep_steps_owed: usize,
+    /// Cleanups and sweeps take turns, so that neither starves the other.
+    is_cleanups_turn: bool,
+    /// The memory that sweeps have added to the active memtable.
+    swept_bytes: usize,
 }
 
 /// A memtable that takes no more rows and will be written to the tables.
@@ -48,16 +51,9 @@ pub(super) struct Frozen {
     pub(super) is_last: bool,
 }
 
-struct PreparedStep {
-    step: Step,
-    tombstones: Tombstones,
-    /// The sequence number of the rows that were read.
-    seen: SequenceNumber,
-}
-
 impl<'a> Flusher<'a> {
     pub(super) fn new(commits: &'a Commits) -> Self {
-        Self { commits, left: None, pacer: None, cleanup: None, sweep_steps_owed: 0 }
+        Self { commits, left: None, pacer: None, cleanup: None, is_cleanups_turn: false, swept_bytes: 0 }
     }
 
     /// The same flusher, but it begins with a memtable that is frozen already.
@@ -121,7 +117,6 @@ impl<'a> Flusher<'a> {
     /// Waits for a memtable to flush, and sweeps meanwhile. `None` after a failure.
     pub(super) fn next_memtable(&mut self) -> Option<Frozen> {
         let commits = self.commits;
-        let mut sweeper = commits.sweeper();
         let mut queue = commits.queue();
         let mut is_put_off = false;
         loop {
@@ -130,17 +125,25 @@ impl<'a> Flusher<'a> {
             }
             #[cfg(test)]
             assert!(!commits.flusher_panics.load(Ordering::SeqCst), "the test wants it");
-            queue.is_sweeping =
-                !queue.is_closing && (self.cleanup.is_some() || !sweeper.is_idle() || commits.has_sweeps(&queue));
+            queue.is_sweeping = !queue.is_closing && (self.cleanup.is_some() || commits.has_sweeps(&queue));
             if !queue.is_sweeping {
                 self.pacer = None;
             }
             let is_wanted = queue.is_drained || mem::take(&mut queue.flush_wanted);
-            if is_wanted || commits.is_flush_due(&commits.tree.memory_use(&queue.active)) {
+            let memory_use = commits.tree.memory_use(&queue.active);
+            let is_due = commits.is_flush_due(&memory_use);
+            let is_sweep_owed = is_due
+                && queue.is_sweeping
+                && queue.refusal().is_none()
+                && !queue.sweeps.is_empty()
+                && self.swept_bytes < memory_use.active_bytes / SWEPT_PART;
+            if is_wanted || (is_due && !is_sweep_owed) {
                 commits.note_frozen();
+                self.swept_bytes = 0;
                 return Some(self.freeze(&mut queue));
             }
             let wait = match () {
+                () if is_sweep_owed => None,
                 () if !queue.is_sweeping => Some(Duration::MAX),
                 () if mem::take(&mut is_put_off) => Some(PUT_OFF),
                 () => self.wait_before_step(&queue),
@@ -158,9 +161,8 @@ impl<'a> Flusher<'a> {
                 }
                 continue;
             }
-            let has_sweeps = !sweeper.is_idle() || !queue.sweeps.is_empty();
             drop(queue);
-            let (outcome, removed) = self.step(&mut sweeper, has_sweeps);
+            let (outcome, removed) = if is_sweep_owed { self.sweep(|| {}) } else { self.step() };
             is_put_off = outcome == StepOutcome::PutOff;
             // This thread yields, so that waiting writers get the lock first.
             thread::yield_now();
@@ -196,19 +198,15 @@ impl<'a> Flusher<'a> {
     }
 
     /// Does one step of a cleanup or a sweep. Also returns the number of removals that the step counts as.
-    fn step(&mut self, sweeper: &mut Sweeper, has_sweeps: bool) -> (StepOutcome, usize) {
+    pub(super) fn step(&mut self) -> (StepOutcome, usize) {
         let commits = self.commits;
-        if self.cleanup.is_none() && (!has_sweeps || self.sweep_steps_owed == 0) {
-            (self.cleanup, self.sweep_steps_owed) = (Cleanup::begin(commits), 0);
+        let has_sweeps = !commits.queue().sweeps.is_empty();
+        self.is_cleanups_turn = !has_sweeps || !self.is_cleanups_turn;
+        if self.is_cleanups_turn && self.cleanup.is_none() {
+            self.cleanup = Cleanup::begin(commits);
         }
-        let Some(cleanup) = &mut self.cleanup else {
-            self.sweep_steps_owed = self.sweep_steps_owed.saturating_sub(1);
-            return self
-                .prepare_step(sweeper)
-                .map_or((StepOutcome::Finished, 0), |step| self.apply_step(sweeper, step));
-        };
+        let Some(cleanup) = self.cleanup.as_mut().filter(|_| self.is_cleanups_turn) else { return self.sweep(|| {}) };
         let outcome = cleanup.step(commits, &commits.tree.view());
-        self.sweep_steps_owed += 1;
         if outcome == StepOutcome::Finished {
             self.cleanup = None;
         }
@@ -216,41 +214,42 @@ impl<'a> Flusher<'a> {
         (outcome, usize::from(has_sweeps))
     }
 
-    /// Prepares a step from the current rows.
-    fn prepare_step(&self, sweeper: &mut Sweeper) -> Option<PreparedStep> {
-        let queued = if sweeper.wants_another() { self.commits.queue().sweeps.pop_front() } else { None };
-        let view = self.commits.tree.view();
-        // A row that cannot be read stops only its own sweep, and no write.
-        let step = sweeper.prepare(&view, queued).unwrap_or_else(|error| {
-            tracing::error!(%error, "cannot remove obsolete rows; this will be retried at the next startup");
-            None
+    /// Does the same for a sweep. Tests write in `meanwhile`, which is called once the step is prepared.
+    pub(super) fn sweep(&mut self, meanwhile: impl FnOnce()) -> (StepOutcome, usize) {
+        let commits = self.commits;
+        let Some(sweep) = commits.queue().sweeps.take_next() else { return (StepOutcome::Finished, 0) };
+        self.swept_bytes += STEP_BYTES;
+        let queue_row = sweep.queue_row().clone();
+        let view = commits.tree.view();
+        let swept = sweep.prepare(&view, commits.limits.rows_swept_per_step_max).and_then(|step| {
+            let transient = step.transient(&view);
+            let seen = view.sequence();
+            drop(view);
+            meanwhile();
+            // Only this thread freezes memtables, so the active one has all writes since `seen`.
+            let queue = &mut *commits.queue();
+            let (changed, outcome) = step.apply(&mut queue.sweeps, &queue.active, commits.has_overtaken_writers())?;
+            let removed = changed.len();
+            self.swept_bytes += changed.keys().map(|key| key.len()).sum::<usize>();
+            let sequence = commits.write_unlogged(queue, changed);
+            commits.note_transient(queue, transient, seen, sequence);
+            if outcome == StepOutcome::Finished {
+                queue.swept_at = sequence;
+            }
+            Ok((outcome, removed))
         });
-        step.map(|step| PreparedStep { tombstones: step.tombstones(&view), step, seen: view.sequence() })
-    }
-
-    fn apply_step(&self, sweeper: &mut Sweeper, prepared: PreparedStep) -> (StepOutcome, usize) {
-        let PreparedStep { step, tombstones, seen } = prepared;
-        let mut queue = self.commits.queue();
-        if seen < queue.frozen_at {
-            sweeper.begin_again(step);
-            return (StepOutcome::PutOff, 0);
-        }
-        let is_written = |row: &Bytes| queue.active.is_written_since(row, seen);
-        let (changed, outcome) = step.apply(sweeper, self.commits.has_overtaken_writers(), is_written);
-        let removed = changed.len();
-        let sequence = self.commits.write_unlogged(&queue, changed);
-        self.commits.note_tombstones(&mut queue, tombstones, seen, sequence);
-        if outcome == StepOutcome::Finished {
-            queue.swept_at = sequence;
-        }
-        (outcome, removed)
+        // A row that cannot be read stops only its own sweep, and no write.
+        swept.unwrap_or_else(|error| {
+            tracing::error!(%error, "cannot remove obsolete rows; this will be retried at the next startup");
+            commits.queue().sweeps.abandon(&queue_row);
+            (StepOutcome::Finished, 0)
+        })
     }
 
     #[cfg(test)]
     pub(super) fn finish_background_work(&mut self) {
-        let mut sweeper = self.commits.sweeper();
-        while self.cleanup.is_some() || !sweeper.is_idle() || self.commits.has_sweeps(&self.commits.queue()) {
-            self.step(&mut sweeper, false);
+        while self.cleanup.is_some() || self.commits.has_sweeps(&self.commits.queue()) {
+            self.step();
         }
     }
 
@@ -263,10 +262,8 @@ impl<'a> Flusher<'a> {
 
     /// Does one step of a sweep, and calls a function between its preparation and its application.
     #[cfg(test)]
-    pub(super) fn sweep_around(&self, meanwhile: impl FnOnce()) -> Option<StepOutcome> {
-        let mut sweeper = self.commits.sweeper();
-        let step = self.prepare_step(&mut sweeper)?;
-        meanwhile();
-        Some(self.apply_step(&mut sweeper, step).0)
+    pub(super) fn sweep_around(&mut self, meanwhile: impl FnOnce()) -> Option<StepOutcome> {
+        let has_sweeps = !self.commits.queue().sweeps.is_empty();
+        has_sweeps.then(|| self.sweep(meanwhile).0)
     }
 }

@@ -18,30 +18,38 @@ const OVERSHOOT_TIMES_MAX: u64 = 3;
 const REMOVAL_BYTES_MAX: u64 = 512 * 1024;
 
 /// Refuses rows with long keys while the indexes take too much memory.
+#[derive(Default)]
 pub(super) struct LongKeys {
-    pub(super) index_bytes_max: u64,
     /// The memory of the tables' indexes.
     stored_bytes: AtomicU64,
+    /// The store memory that the indexes [need](super::tree::sizing::Sizing::memory_needed_bytes).
+    memory_needed_bytes: AtomicU64,
     has_refused: AtomicBool,
 }
 
 impl LongKeys {
-    pub(super) fn unlimited() -> Self {
-        Self { index_bytes_max: u64::MAX, stored_bytes: AtomicU64::new(0), has_refused: AtomicBool::new(false) }
-    }
-
     /// Notes that the tables have changed.
     pub(super) fn update(&self, tree: &Tree) {
-        let stored_bytes = tree.stored().pinned_index_bytes();
-        self.stored_bytes.store(stored_bytes, Ordering::Relaxed);
-        // `check` prevents this state, so the tables were written by release 0.4.0 or by a server with more memory.
-        let is_oversized = stored_bytes > self.index_bytes_max.saturating_mul(OVERSHOOT_TIMES_MAX);
-        if !tree.tables().has_oversized_indexes.swap(is_oversized, Ordering::Relaxed) && is_oversized {
+        let stored = tree.stored();
+        self.stored_bytes.store(stored.pinned_index_bytes(), Ordering::Relaxed);
+        let sizing = &tree.tables().sizing;
+        let needed_bytes = sizing.memory_needed_bytes(&stored);
+        let before_bytes = self.memory_needed_bytes.swap(needed_bytes, Ordering::Relaxed);
+        if before_bytes <= sizing.memory_bytes() && needed_bytes > sizing.memory_bytes() {
             tracing::warn!(
-                index_bytes = stored_bytes,
-                "long names take too much memory, which slows down compactions: delete them, or raise store_memory_bytes_max"
+                needed_bytes,
+                "the data has outgrown the store's memory, so reads will slow down: raise store_memory_bytes_max"
             );
         }
+    }
+
+    pub(super) fn memory_needed_bytes(&self) -> u64 {
+        self.memory_needed_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Whether the indexes exceed their share, or would with blocks of the usual size.
+    fn is_full(&self, tree: &Tree) -> bool {
+        self.memory_needed_bytes() > tree.tables().sizing.memory_bytes()
     }
 
     pub(super) fn used_bytes(&self, tree: &Tree) -> u64 {
@@ -50,12 +58,12 @@ impl LongKeys {
 
     /// Whether a write was refused since the last call, and the indexes still exceed their limit.
     pub(super) fn take_refusal(&self, tree: &Tree) -> bool {
-        self.has_refused.swap(false, Ordering::Relaxed) && self.used_bytes(tree) > self.index_bytes_max
+        self.has_refused.swap(false, Ordering::Relaxed) && (self.is_full(tree) || self.used_bytes(tree) > limit(tree))
     }
 
     /// Whether background work may add keys of these sizes. It leaves half of the limit to clients.
     pub(super) fn has_room(&self, tree: &Tree, mut key_sizes: impl Iterator<Item = usize>) -> bool {
-        key_sizes.all(|bytes| bytes <= SHORT_KEY_BYTES_MAX) || self.used_bytes(tree) <= self.index_bytes_max / 2
+        key_sizes.all(|bytes| bytes <= SHORT_KEY_BYTES_MAX) || self.used_bytes(tree) <= limit(tree) / 2
     }
 
     /// Checks a write. Rows can always be deleted.
@@ -73,8 +81,8 @@ impl LongKeys {
     }
 
     fn check_long(&self, tree: &Tree, changes: &Changes, added_bytes: u64) -> Result<(), StoreError> {
-        let is_full = self.stored_bytes.load(Ordering::Relaxed) > self.index_bytes_max;
-        let overshoots = self.used_bytes(tree) + added_bytes > self.index_bytes_max.saturating_mul(OVERSHOOT_TIMES_MAX);
+        let is_full = self.is_full(tree);
+        let overshoots = self.used_bytes(tree) + added_bytes > limit(tree) * OVERSHOOT_TIMES_MAX;
         // A removal also rewrites the header and the presence of the enclosing fields.
         let deletes =
             changes.rows.values().any(Option::is_none) || changes.bulks.iter().any(|bulk| bulk.counts.deleted > 0);
@@ -85,6 +93,10 @@ impl LongKeys {
         }
         Ok(())
     }
+}
+
+fn limit(tree: &Tree) -> u64 {
+    tree.tables().sizing.index_bytes_max()
 }
 
 fn adds_long_key(tree: &Tree, changes: &Changes) -> Result<bool, StoreError> {

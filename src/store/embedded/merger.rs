@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::commit::Commits;
 use super::disk_space::{self, Retry, Work};
 use super::merge_signal::Order;
-use super::reclaim::{self, Reclaim, Reclaimer};
+use super::reclaim::{self, Reclaimer};
 use super::throttle::RUNS_MAX;
 use super::tree::merge_control::Priority;
 use super::tree::merges::is_harmless;
@@ -166,7 +166,7 @@ impl<'a> Merger<'a> {
     /// Changes when a compaction might free index memory: after deletes, and after many long keys were written again.
     fn long_keys_mark(&self) -> (u64, u64) {
         let Commits { tree, long_keys, .. } = self.commits;
-        (tree.counts().deleted, long_keys.used_bytes(tree) / (long_keys.index_bytes_max / 4).max(1))
+        (tree.counts().deleted, long_keys.used_bytes(tree) / (tree.tables().sizing.index_bytes_max() / 4).max(1))
     }
 
     fn compact_for_long_keys(&mut self) -> Result<bool, StoreError> {
@@ -188,11 +188,10 @@ impl<'a> Merger<'a> {
         {
             return Ok(());
         }
-        let reclaimed = match self.reclaimer.decide(&self.commits.tree) {
-            None if self.are_long_keys_in_the_way() => self.compact_for_long_keys(),
-            None => Ok(true),
-            Some(Reclaim::Flush) => Ok(self.commits.flush_now()),
-            Some(Reclaim::Compact) => self.compact(Priority::Optional),
+        let reclaimed = match self.reclaimer.is_due(&self.commits.tree) {
+            true => self.compact(Priority::Optional),
+            false if self.are_long_keys_in_the_way() => self.compact_for_long_keys(),
+            false => Ok(true),
         };
         self.reclaim_at = Instant::now() + reclaim::INTERVAL;
         self.reclaim_retry = (reclaimed != Ok(true)).then(|| space.retry(began, reclaimed.as_ref().err()));

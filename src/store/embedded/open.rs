@@ -38,8 +38,6 @@ use crate::support::telemetry::task::ThreadPool;
 
 /// When the log has grown by this many files, the memtable is flushed, so that the files can be used again.
 const LOG_KEPT_FILES: u64 = 32;
-/// [Long keys](super::long_keys) are refused once the indexes take this part of the store's memory.
-const INDEXES_PART: u64 = 8;
 /// The rows of one write may take half of the store's memory, and at least this much: 1.5 times the default frame limit.
 const WRITE_BYTES_MIN: usize = 192 * 1024 * 1024;
 
@@ -73,6 +71,7 @@ impl EmbeddedStore {
         directory::extend_format(&dir).map_err(io)?;
         let tables = Tables::open(&tables_dir, options.cache_size_bytes).map_err(|error| failed(&dir, &error))?;
         tables.space().set_limits(options.unflushed_size_bytes_max as u64, options.log_file_size_bytes);
+        tables.sizing.set_memory(shares_of(&options).all_bytes());
         let tree = Tree::new(tables, options.recent_size_bytes_max, claim.lock);
         // A clean stop ends with a flush, whose table has the highest number so far.
         if metadata::log_name(&tree.view()).map_err(damaged)?.is_some_and(|name| name != NO_LOG) {
@@ -210,7 +209,6 @@ fn shares_of(options: &EmbeddedOptions) -> MemoryShares {
 fn new_commits(tree: Tree, options: &EmbeddedOptions, position: LogPosition) -> Result<Commits, StoreError> {
     let log_kept_bytes = LOG_KEPT_FILES * options.log_file_size_bytes;
     let mut commits = Commits::new(tree, options.rows, options.unflushed_size_bytes_max, log_kept_bytes, position)?;
-    commits.long_keys.index_bytes_max = shares_of(options).all_bytes() / INDEXES_PART;
     commits.write_bytes_max = WRITE_BYTES_MIN.max((shares_of(options).all_bytes() / 2) as usize);
     Ok(match options.durability {
         Durability::Relaxed(_) => commits.answering_before_sync(),

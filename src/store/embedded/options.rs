@@ -74,8 +74,8 @@ pub struct RowLimits {
     pub packed_size_bytes_max: usize,
     /// An object is packed in one row while it has no more cells than this.
     pub packed_cells_max: usize,
-    /// When a field is removed, up to this many rows are deleted at once. If it has more, a floor covers them, and the
-    /// sweep deletes them.
+    /// When a field is removed, up to this many rows are deleted at once, or twice as many as the update adds. If it
+    /// has more, a floor covers them, and the sweep deletes them.
     pub rows_ended_at_once_max: usize,
     /// The number of rows that the sweep reads in one step. Other writes wait while it deletes the dead ones among
     /// them. With zero, there is no sweep.

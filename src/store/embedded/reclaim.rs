@@ -16,18 +16,6 @@ const QUIET_PART: u64 = 8;
 const QUIET_BYTES_MIN: u64 = 64 * 1024;
 /// A busy store merges for garbage of the tables' own size, but not for less than this.
 const BUSY_BYTES_MIN: u64 = 64 * 1024 * 1024;
-// A memtable with this many deletes is flushed, so that scans need not step over them: if nothing is written, and if
-// the store is quiet.
-const IDLE_DELETES_MIN: usize = 256;
-const QUIET_DELETES_MIN: usize = 8 * 1024;
-
-/// Work that gives space or speed back.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Reclaim {
-    Flush,
-    /// Flush, and merge all tables.
-    Compact,
-}
 
 /// The state between two decisions.
 #[derive(Default)]
@@ -39,7 +27,8 @@ pub(super) struct Reclaimer {
 }
 
 impl Reclaimer {
-    pub(super) fn decide(&mut self, tree: &Tree) -> Option<Reclaim> {
+    /// Whether all tables should be merged now.
+    pub(super) fn is_due(&mut self, tree: &Tree) -> bool {
         let before = mem::replace(&mut self.rows, tree.counts());
         let RowCounts { put, deleted, .. } = self.rows.since(before);
         let (stored, deletes) = (tree.stored(), tree.active().deletes());
@@ -53,15 +42,7 @@ impl Reclaimer {
         };
         // After a start, the merge either ends a quarantine or names the damaged file again.
         let is_unexplained = stored.has_quarantine() && stored.damaged_files().is_empty();
-        if (is_worth || is_unexplained) && !self.is_damaged {
-            return Some(Reclaim::Compact);
-        }
-        let deletes_min = match put + deleted {
-            0 => IDLE_DELETES_MIN,
-            1..=QUIET_ROWS_MAX => QUIET_DELETES_MIN,
-            _ => return None,
-        };
-        (deletes >= deletes_min).then_some(Reclaim::Flush)
+        (is_worth || is_unexplained) && !self.is_damaged
     }
 
     /// Notes that a merge of all tables has met damage, as every further one would.

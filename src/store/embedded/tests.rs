@@ -5,10 +5,12 @@ mod aging;
 mod background;
 mod damage;
 mod deletes;
+mod growth;
 mod history;
 mod layouts;
 mod model;
 mod quarantine;
+mod scans;
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -236,7 +238,16 @@ fn the_end_of_a_sweep_that_a_write_overtook_takes_nothing_of_it_back() {
     (0..7).for_each(|_| assert_eq!(bench.sweep(), Some(StepOutcome::GoesOn)));
     let (dot, entry) = bench.entry(&name, None, &path, &[5]);
     let applied = Flusher::new(&bench.commits).sweep_around(|| drop(bench.commits.write(entry)));
-    assert_eq!((applied, bench.last_update(&name)), (Some(StepOutcome::PutOff), Some(dot.time)));
+    assert_eq!((applied, bench.last_update(&name)), (Some(StepOutcome::Finished), Some(dot.time)));
+    assert_eq!((bench.floors(&name), bench.members(&name, &path)), (0, vec![5]));
+}
+
+#[test]
+fn a_floor_that_rises_during_the_last_step_of_its_sweep_stays() {
+    let mut bench = Bench::new();
+    let (name, path) = with_floor(&mut bench);
+    (0..7).for_each(|_| assert_eq!(bench.sweep(), Some(StepOutcome::GoesOn)));
+    let dot = bench.update(&name, None, &path, &[0, 1, 2, 3, 4, 5]).unwrap();
     // The floor rises. It now also covers rows that the sweep has already passed.
     let (_, entry) = bench.entry(&name, floor(&path, dot), &path, &[]);
     let applied = Flusher::new(&bench.commits).sweep_around(|| drop(bench.commits.write(entry)));
@@ -260,13 +271,13 @@ fn no_sweep_ends_before_a_writer_that_one_has_overtaken() {
 }
 
 #[test]
-fn a_sweep_that_is_put_off_lets_another_go_first() {
+fn a_large_sweep_does_not_hold_up_a_small_one() {
     let mut bench = Bench::new();
     let (name, path) = with_floor(&mut bench);
     let other = object("other");
-    let dot = bench.update(&other, None, &path, &(0..20).collect::<Vec<u8>>()).unwrap();
+    let dot = bench.update(&other, None, &path, &[0, 1, 2, 3, 4, 5]).unwrap();
     bench.update(&other, floor(&path, dot), &path, &[]).unwrap();
-    for _ in 0..100 {
+    for _ in 0..6 {
         // Whenever a sweep reads the first object, somebody writes it.
         let (_, entry) = bench.entry(&name, None, &path, &[5]);
         Flusher::new(&bench.commits).sweep_around(|| drop(bench.commits.write(entry)));

@@ -26,10 +26,11 @@ fn a_context_from_before_a_cleanup_works_after_a_restore_and_a_failover() {
     let (primary, standby) = (site.primary("primary", &[]), site.standby("standby", &[]));
     done(&mut primary.connect(), &update("maps", "k", change(0..3000, 0..0)));
     let old = fetched(&primary);
-    done(&mut primary.connect(), &update("maps", "k", change(2990..3010, 0..2800)));
+    done(&mut primary.connect(), &update("maps", "k", change(2990..3010, 0..2960)));
     let expected = fetched(&primary);
     wait_until_followed(&primary, &standby);
     for server in [&primary, &standby] {
+        assert_eq!(fetched(server), expected);
         wait_until("a cleanup has moved the members", || server.metric("ombak_store_rows_deleted_total") > 3000.0);
         assert_eq!(fetched(server), expected);
     }
@@ -37,7 +38,7 @@ fn a_context_from_before_a_cleanup_works_after_a_restore_and_a_failover() {
     stop(primary);
     standby.printed(&["promote"]);
     for mut server in [standby, site.start("restored", &[])] {
-        done(&mut server.connect(), &update_with("maps", "k", change(0..0, 2800..3010), old.context()));
+        done(&mut server.connect(), &update_with("maps", "k", change(0..0, 2960..3010), old.context()));
         let unseen = change_numbers("s", 2990..3010, 0..0).set_op.unwrap().adds;
         assert_eq!(fetched(&server).value.unwrap().map_value[0].set_value, unseen);
         server.warnings();

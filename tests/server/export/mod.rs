@@ -128,7 +128,7 @@ fn a_bucket_is_exported_after_a_write_to_it_has_failed() {
 
 #[test]
 fn a_line_that_is_refused_for_its_long_names_leaves_the_old_value() {
-    let server = Server::start_with(&[("OMBAK_STORE_MEMORY_BYTES_MAX", "32MB")]);
+    let mut server = Server::start_with(&[("OMBAK_STORE_MEMORY_BYTES_MAX", "32MB")]);
     let long = || std::iter::repeat_with(fastrand::alphanumeric).take(7000).collect::<String>();
     let line = |bucket: &str, key: usize, members: Vec<String>| {
         json!({"bucket_type": "sets", "bucket": bucket, "key": key.to_string(), "type": "set", "value": members})
@@ -142,7 +142,10 @@ fn a_line_that_is_refused_for_its_long_names_leaves_the_old_value() {
         server.printed(&["compact"]);
         !import(&server, line("long", key, (0..70).map(|_| long()).collect())).status.success()
     };
+    assert!(!server.printed(&["status"]).contains("the data needs"));
     assert!((0..100).any(is_full));
+    assert!(server.printed(&["status"]).contains("of memory, but store_memory_bytes_max is 32.00 MiB"));
+    assert!(matches!(&server.warnings()[..], [only] if only.contains("has outgrown the store's memory")));
     let members = (0..30_000).map(|member| format!("{member:030}")).chain(["z".to_owned() + &long()]).collect();
     let refused = text(&import(&server, line("kept", 0, members)).stderr);
     assert!(refused.contains("store_memory_bytes_max"), "{refused}");

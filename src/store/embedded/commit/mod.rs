@@ -12,11 +12,11 @@
 mod failures;
 mod flushes;
 
-use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::{Instant, SystemTime};
 
+use bytes::Bytes;
 use crossbeam_utils::CachePadded;
 use tokio::sync::watch;
 
@@ -30,16 +30,15 @@ use super::merge_signal::MergeSignal;
 use super::objects::change;
 use super::objects::copy::ActiveCopy;
 use super::objects::read::{Found, StoredObject};
-use super::objects::sweep::Sweeper;
+use super::objects::sweep::Sweeps;
 use super::options::RowLimits;
 use super::throttle::{Inflow, Throttle};
 use super::tree::Tree;
-use super::tree::batch::{Batch, Prepared, Queued};
+use super::tree::batch::{Batch, Prepared};
 use super::tree::changes::ChangedRows;
-use super::tree::layers::{Tombstones, TreeView};
+use super::tree::layers::TreeView;
 use super::tree::memtable::{Memtable, SequenceNumber};
 use super::tree::transient::TransientRows;
-use super::tree::waste::Waste;
 use super::{prepare, row_key};
 use crate::domain::dot::Dot;
 use crate::domain::feed::Feeds;
@@ -73,8 +72,6 @@ pub(super) struct Commits {
     /// Permits for writes, within the memory for rows that are not in the tables yet.
     pub(super) budget: WriteBudget,
     throttle: Mutex<(Throttle, Inflow)>,
-    /// The sweeps that have begun. Only the flusher uses them. This lock must be taken before that of the queue.
-    sweeper: Mutex<Sweeper>,
     /// The number of writers that have to prepare a write again because of a sweep. No sweep ends before they have
     /// written. So no writer has to do it twice.
     overtaken_writers: AtomicUsize,
@@ -130,8 +127,7 @@ pub(super) struct Queue {
     pub(super) feed_head: LogPosition,
     /// The last two freezes, the later one first. The tables have the state of one of them, or that of the start.
     pub(super) freezes: [Option<(LogPosition, SystemTime)>; 2],
-    /// Sweeps that have not begun.
-    pub(super) sweeps: VecDeque<Queued>,
+    pub(super) sweeps: Sweeps,
     /// The sequence number at which a sweep or cleanup last wrote the header of an object.
     pub(super) swept_at: SequenceNumber,
     /// The sequence number at which the active memtable began.
@@ -167,7 +163,7 @@ pub(super) struct Queue {
 
 impl Queue {
     /// The reason why the store takes no writes.
-    fn refusal(&self) -> Option<&StoreError> {
+    pub(super) fn refusal(&self) -> Option<&StoreError> {
         self.failure.as_ref().or(self.shortages.refusal())
     }
 
@@ -195,7 +191,7 @@ impl Commits {
         log_unflushed_bytes_max: u64,
         position: LogPosition,
     ) -> Result<Self, StoreError> {
-        let sweeps = Sweeper::load(&tree.view(), row_key::queues())?;
+        let sweeps = Sweeps::load(&tree.view())?;
         let active = tree.active();
         let budget = WriteBudget::new(unflushed_size_bytes_max);
         budget.set_held(tree.memory_use(&active).size_bytes());
@@ -235,14 +231,13 @@ impl Commits {
             unflushed_size_bytes_max,
             log_unflushed_bytes_max,
             frame_limits: FrameLimits::default(),
-            long_keys: LongKeys::unlimited(),
+            long_keys: LongKeys::default(),
             write_bytes_max: usize::MAX,
             queue: CachePadded::new(Mutex::new(queue)),
             wake_committer: Condvar::new(),
 
             budget,
             throttle: Mutex::new((Throttle::default(), Inflow::new(Instant::now()))),
-            sweeper: Mutex::new(Sweeper::new(limits)),
             overtaken_writers: AtomicUsize::new(0),
             is_gathering: AtomicBool::new(false),
             logged_entries: AtomicU64::new(0),
@@ -291,11 +286,6 @@ impl Commits {
     pub(super) fn queue(&self) -> MutexGuard<'_, Queue> {
         // The lock may be poisoned. A thread that panicked has made its write either completely or not at all.
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn sweeper(&self) -> MutexGuard<'_, Sweeper> {
-        // The lock may be poisoned. A thread that panicked has given up its sweep, and the next start begins it again.
-        self.sweeper.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Makes a write. When this returns, everybody sees it.
@@ -365,7 +355,8 @@ impl Commits {
     /// Takes the lock at a moment when the prepared rows are valid.
     ///
     /// The engine ensures that no other request writes the object, but background work may have changed its header. The
-    /// write is then prepared again. If a cleanup is copying the object, the write is extended to the copy.
+    /// write is then prepared again. If a cleanup is copying the object, the write is extended to the copy. A write
+    /// that needs a sweep cancels the copy instead.
     #[inline]
     fn lock_for(&self, entry: &mut LogEntry, prepared: &mut Prepared) -> Result<MutexGuard<'_, Queue>, StoreError> {
         let (mut overtaken, mut mirrored) = (None, None);
@@ -376,6 +367,9 @@ impl Commits {
             }
             if let Some(refusal) = queue.refusal() {
                 return Err(refusal.clone());
+            }
+            if !prepared.queued.is_empty() && queue.copy_for(entry).is_some() {
+                queue.copy = None;
             }
             let copy = queue.copy_for(entry).map(|copy| copy.ids);
             if queue.is_overtaken(entry, prepared.seen) || (mirrored.is_some() && mirrored != copy) {
@@ -396,21 +390,18 @@ impl Commits {
         }
     }
 
-    /// Accounts for the tombstones of a change that was prepared at `seen`, and has just been applied as `sequence`.
-    pub(super) fn note_tombstones(
+    /// Notes the transient rows of a change that was prepared at `seen`, and has just been applied as `sequence`.
+    pub(super) fn note_transient(
         &self,
         queue: &mut Queue,
-        tombstones: Tombstones,
+        keys: Vec<Bytes>,
         seen: SequenceNumber,
         sequence: SequenceNumber,
     ) {
         // After a freeze, the tombstones hide rows of the frozen memtable.
         if seen > queue.frozen_at {
-            queue.transient.add(tombstones.transient, sequence, queue.position);
+            queue.transient.add(keys, sequence, queue.position);
             queue.transient.remove_unread(&self.tree, &queue.active, self.watermarks.durable.reached());
-        }
-        if let Some((object, deleted)) = tombstones.lasting {
-            self.tree.garbage().objects.add(&object, Waste { deleted, skipped: 0 });
         }
     }
 
@@ -447,11 +438,11 @@ impl Commits {
             queue.feed_head = position;
         }
         if !prepared.queued.is_empty() {
-            queue.sweeps.extend(prepared.queued);
+            prepared.queued.into_iter().for_each(|queued| queue.sweeps.add(queued));
         }
         let sequence = self.tree.write(&queue.active, prepared.changes, position);
-        if let Some(tombstones) = prepared.tombstones {
-            self.note_tombstones(&mut queue, *tombstones, prepared.seen, sequence);
+        if !prepared.transient.is_empty() {
+            self.note_transient(&mut queue, prepared.transient, prepared.seen, sequence);
         }
         if let Some(copy) = queue.copy_for(entry) {
             copy.written_at = sequence;
@@ -479,7 +470,7 @@ impl Commits {
         Ok(position)
     }
 
-    /// Whether there are sweeps or cleanups that have not begun.
+    /// Whether there are unfinished sweeps, or cleanups that have not begun.
     pub(super) fn has_sweeps(&self, queue: &Queue) -> bool {
         self.limits.rows_swept_per_step_max > 0 && (!queue.sweeps.is_empty() || self.tree.garbage().objects.has_due())
     }
@@ -493,9 +484,16 @@ impl Commits {
         DurableCounts { writes, syncs }
     }
 
-    /// The metrics of the log, flushes and merges.
-    pub(super) fn measures(&self) -> [Measure; 9] {
+    /// The metrics of the log and of background work.
+    pub(super) fn measures(&self) -> [Measure; 12] {
+        let (sweeps, copies) = {
+            let queue = self.queue();
+            (queue.sweeps.len(), usize::from(queue.copy.is_some()))
+        };
         [
+            Measure::new(&metrics::STORE_MEMORY_NEEDED_BYTES, self.long_keys.memory_needed_bytes()),
+            Measure::new(&metrics::STORE_SWEEPS_PENDING, sweeps),
+            Measure::new(&metrics::STORE_CLEANUPS_PENDING, copies + self.tree.garbage().objects.due_count()),
             Measure::new(&metrics::STORE_SYNC_DURATION, self.sync_times.read(0)),
             Measure::new(&metrics::STORE_SYNC_WRITES, self.sync_writes.read(0)),
             Measure::new(&metrics::STORE_LOG_WRITTEN_BYTES, self.logged_bytes.load(Ordering::Relaxed)),

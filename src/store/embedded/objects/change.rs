@@ -131,6 +131,9 @@ impl ObjectChange<'_> {
         if self.header.is_spread() {
             if !delta.floors.is_empty() {
                 self.batch.view().attribute_waste_to(&self.name.row);
+                // An update that replaces a field deletes the old rows itself, so that no sweep can fall behind it.
+                let rows_max = &mut self.limits.rows_ended_at_once_max;
+                *rows_max = (*rows_max).max(2 * delta.puts.len() / delta.floors.len());
             }
             self.expect_rows_of(delta);
         }

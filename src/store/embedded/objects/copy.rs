@@ -72,7 +72,7 @@ impl CopyIds {
     }
 
     fn copy_change(self, key: &Bytes, value: Option<Bytes>, view: &dyn View) -> Result<Option<ChangedRow>, StoreError> {
-        if !matches!(key.get(..PREFIX_BYTES), Some([CELLS | QUEUE, id @ ..]) if *id == self.from.0) {
+        if !matches!(key.get(..PREFIX_BYTES), Some([CELLS, id @ ..]) if *id == self.from.0) {
             return Ok(None);
         }
         match value {

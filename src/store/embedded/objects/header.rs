@@ -16,6 +16,7 @@ use crate::domain::dot::{ActorId, Dot, Time};
 use crate::store::embedded::options::RowLimits;
 use crate::store::embedded::row_key::{self, RowId, RowKey};
 use crate::store::embedded::row_value;
+use crate::store::embedded::tree::memtable::{Memtable, SequenceNumber};
 use crate::store::embedded::tree::view::View;
 use crate::store::encoding::cell_tree::{CellTree, Edit, TreeSize};
 use crate::store::encoding::payload::take_bool;
@@ -95,12 +96,21 @@ impl Header {
         Self { id, data_type: None, floors: 0, actors: ActorList::new(), siblings: Vec::new(), body }
     }
 
-    /// The header of an object, if the object exists.
+    /// The header that was read as `stored`, with the writes that the active memtable has received since. With this,
+    /// background work can change the header of a busy object under the commit lock. `None` if the object no longer has
+    /// that spread data type.
     ///
     /// # Errors
-    /// When the row cannot be read.
-    pub(crate) fn find(view: &dyn View, name: &RowKey) -> Result<Option<Self>, StoreError> {
-        view.get(&name.row)?.as_ref().map(Self::of_row).transpose()
+    /// When the row is damaged.
+    pub(crate) fn latest(
+        active: &Memtable,
+        name: &RowKey,
+        stored: Option<Bytes>,
+        data_type: RowId,
+    ) -> Result<Option<Self>, StoreError> {
+        let row = active.get(&name.row, SequenceNumber(u64::MAX)).map_or(stored, |version| version.value);
+        let header = row.as_ref().map(Self::of_row).transpose()?;
+        Ok(header.filter(|header| header.spread_data_type() == Some(data_type)))
     }
 
     pub(crate) fn is_spread(&self) -> bool {

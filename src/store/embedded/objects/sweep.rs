@@ -4,7 +4,7 @@
 //! disk. Then it is applied under the lock of the commits. There the memtable shows which rows have changed since. The
 //! queue of sweeps consists of rows that are written together with the floors. So a restart continues them.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
@@ -14,56 +14,53 @@ use super::header::Header;
 use crate::domain::cell::Path;
 use crate::domain::context::CausalContext;
 use crate::domain::dot::Dot;
-use crate::store::embedded::options::RowLimits;
 use crate::store::embedded::row_key::{self, RowId, RowKey};
 use crate::store::embedded::row_value;
 use crate::store::embedded::tree::batch::Queued;
 use crate::store::embedded::tree::changes::ChangedRows;
-use crate::store::embedded::tree::layers::{Tombstones, TreeView};
+use crate::store::embedded::tree::layers::TreeView;
+use crate::store::embedded::tree::memtable::{Memtable, SequenceNumber};
 use crate::store::embedded::tree::view::{Range, View};
 use crate::support::receipt::StoreError;
 use crate::support::sorting::CollectTree;
 
-/// The sweeps that have begun.
-pub(crate) struct Sweeper {
-    limits: RowLimits,
-    begun: VecDeque<Sweep>,
-    /// Whether the last step was put off because of other writes. If so, another sweep is next.
-    was_put_off: bool,
+/// The unfinished sweeps. They take turns, so a large removal does not hold up a small one.
+#[derive(Default)]
+pub(crate) struct Sweeps {
+    waiting: VecDeque<Sweep>,
+    /// The queue rows of the waiting sweeps, and of the one whose step is being prepared.
+    rows: HashSet<Bytes>,
 }
 
 /// A sweep: one row of the queue.
-struct Sweep {
-    queue_row: Bytes,
-    data_type: RowId,
-    path: Path,
-    /// The key of the object's header.
-    name: RowKey,
-    /// The covered rows at the last step. If floors have risen since then, the sweep begins again.
-    ended: Option<Ended>,
-    /// The last row that was read.
+pub(crate) struct Sweep {
+    queued: Queued,
+    /// The rows that had ended when the current pass began. If floors have risen by its end, another pass follows.
+    ended_at_start: Option<Ended>,
+    /// The last row that the pass has read.
     behind: Option<Bytes>,
 }
 
 /// The work of one step of a sweep.
 pub(crate) struct Step {
     sweep: Sweep,
+    /// The sequence number of the rows that were read.
+    seen: SequenceNumber,
     /// Cells that floors cover. If one of them was written after the step was prepared, it stays. It may be live again.
-    /// If not, a later step deletes it.
+    /// If not, a later pass deletes it.
     dead: Vec<Bytes>,
-    /// The end of the sweep, if the step has reached the last row.
+    /// The end of the sweep, if the step has completed the last pass.
     finish: Option<Finish>,
 }
 
-/// The end of a sweep. It may only be applied if none of these rows was written after the step was prepared. The header
-/// counts the floors, and a floor that has risen covers more rows than the sweep has deleted.
+/// The end of a sweep. It is put off if the queue row was written after the step was prepared, because a floor has then
+/// risen and covers more rows than the sweep has deleted.
 struct Finish {
-    /// The header with fewer floors, if the sweep deletes any.
-    header: Option<(Bytes, Bytes)>,
-    /// The floors to delete.
+    data_type: RowId,
+    /// The key of the object's header, which counts the floors.
+    name: RowKey,
+    header_row: Option<Bytes>,
     floor_rows: Vec<Bytes>,
-    /// The row of the queue to delete.
-    queue_row: Bytes,
 }
 
 /// The rows that a sweep deletes at and under its path.
@@ -75,103 +72,101 @@ enum Ended {
     Covered(CausalContext),
 }
 
-impl Sweeper {
-    pub(crate) fn new(limits: RowLimits) -> Self {
-        Self { limits, begun: VecDeque::new(), was_put_off: false }
-    }
-
-    /// The stored sweeps whose keys begin with a prefix.
+impl Sweeps {
+    /// The stored sweeps.
     ///
     /// # Errors
     /// When the queue cannot be read.
-    pub(crate) fn load(view: &dyn View, prefix: &[u8]) -> Result<VecDeque<Queued>, StoreError> {
-        let mut waiting = VecDeque::new();
-        let scanned = view.scan(Range::prefix(prefix), &mut |row, value| {
-            waiting.push_back((row, value));
+    pub(crate) fn load(view: &dyn View) -> Result<Self, StoreError> {
+        let mut sweeps = Self::default();
+        let scanned = view.scan(Range::prefix(row_key::queues()), &mut |row, value| {
+            sweeps.add((row, value));
             Ok(ControlFlow::Continue(()))
         });
         match scanned {
             // Rows that are not swept only take space.
-            Ok(()) | Err(StoreError::Damaged { .. }) => Ok(waiting),
+            Ok(()) | Err(StoreError::Damaged { .. }) => Ok(sweeps),
             Err(error) => Err(error),
         }
     }
 
-    /// Whether the next step should begin another sweep.
-    pub(crate) fn wants_another(&self) -> bool {
-        self.was_put_off || self.begun.is_empty()
+    pub(crate) fn len(&self) -> usize {
+        self.rows.len()
     }
 
-    /// Prepares a step of the queued sweep if there is one, or else of a sweep that has begun. `None` if there is
-    /// nothing to do.
-    ///
-    /// # Errors
-    /// When a row cannot be read. This ends the sweep until the next start.
-    pub(crate) fn prepare(&mut self, view: &TreeView, queued: Option<Queued>) -> Result<Option<Step>, StoreError> {
-        let sweep = match queued {
-            // It was queued again during its sweep, and that sweep has deleted everything.
-            Some((row, _)) if view.get(&row)?.is_none() => return Ok(None),
-            Some((row, value)) => Some(Sweep::begin(row, value)?),
-            None => self.begun.pop_front(),
-        };
-        sweep.map(|sweep| sweep.step(view, self.limits.rows_swept_per_step_max)).transpose()
+    pub(crate) fn is_empty(&self) -> bool {
+        self.rows.is_empty()
     }
 
-    /// Whether no sweep has begun.
-    pub(crate) fn is_idle(&self) -> bool {
-        self.begun.is_empty()
+    /// Adds the sweep for a row of the queue, unless that row already has one.
+    pub(crate) fn add(&mut self, queued: Queued) {
+        if self.rows.insert(queued.0.clone()) {
+            self.waiting.push_back(Sweep { queued, ended_at_start: None, behind: None });
+        }
     }
 
-    /// Returns a step that could not be applied. Its sweep begins again.
-    pub(crate) fn begin_again(&mut self, step: Step) {
-        self.go_on(Sweep { ended: None, ..step.sweep }, true);
+    /// Does the same, but the sweep takes the next turn.
+    pub(crate) fn add_first(&mut self, queued: Queued) {
+        if self.rows.insert(queued.0.clone()) {
+            self.waiting.push_front(Sweep { queued, ended_at_start: None, behind: None });
+        }
     }
 
-    /// Returns a sweep that is not finished.
-    fn go_on(&mut self, sweep: Sweep, was_put_off: bool) {
-        self.was_put_off = was_put_off;
-        if was_put_off { self.begun.push_back(sweep) } else { self.begun.push_front(sweep) }
+    /// Takes the sweep whose turn it is. The caller must [apply](Step::apply) its step or [abandon](Self::abandon) it.
+    pub(crate) fn take_next(&mut self) -> Option<Sweep> {
+        self.waiting.pop_front()
+    }
+
+    /// Gives up a sweep that was taken. The next startup or the next rise of its floor begins it again.
+    pub(crate) fn abandon(&mut self, queue_row: &Bytes) {
+        self.rows.remove(queue_row);
     }
 }
 
 impl Step {
-    /// The tombstones that the step writes. `view` is the one from which it was prepared.
-    pub(crate) fn tombstones(&self, view: &TreeView) -> Tombstones {
+    /// The [transient](crate::store::embedded::tree::transient) rows that the step deletes. `view` is the one from which
+    /// it was prepared.
+    pub(crate) fn transient(&self, view: &TreeView) -> Vec<Bytes> {
         // Nobody scans the rows of a removed data type.
-        if self.sweep.ended == Some(Ended::All) {
-            return Tombstones::default();
+        if self.sweep.ended_at_start == Some(Ended::All) {
+            return Vec::new();
         }
-        view.attribute_waste_to(&self.sweep.name.row);
-        view.classify_deletes(&mut self.dead.iter(), 0)
+        view.transient_among(&mut self.dead.iter())
     }
 
-    /// Returns the rows that the step changes, and its outcome. `is_written` tells whether a row was written after the
-    /// step was prepared. `writers_wait` means that a sweep has forced a writer to prepare its write again. No sweep
-    /// may end before this writer has written.
+    /// Returns the rows that the step changes, and its outcome. `active` must have all writes since the step was
+    /// prepared. `writers_wait` means that a sweep has forced a writer to prepare its write again. No sweep may change a
+    /// header before this writer has written.
+    ///
+    /// # Errors
+    /// When the header is damaged.
     pub(crate) fn apply(
         self,
-        sweeper: &mut Sweeper,
+        sweeps: &mut Sweeps,
+        active: &Memtable,
         writers_wait: bool,
-        is_written: impl Fn(&Bytes) -> bool,
-    ) -> (ChangedRows, StepOutcome) {
-        let Self { sweep, dead, finish } = self;
+    ) -> Result<(ChangedRows, StepOutcome), StoreError> {
+        let Self { sweep, seen, dead, finish } = self;
+        let is_written = |row: &Bytes| active.is_written_since(row, seen);
         let mut changed: ChangedRows =
             dead.into_iter().filter(|row| !is_written(row)).map(|row| (row, None)).collect_tree();
-        let Some(Finish { header, floor_rows, queue_row }) = finish else {
-            sweeper.go_on(sweep, false);
-            return (changed, StepOutcome::GoesOn);
+        let Some(Finish { data_type, name, header_row, floor_rows }) = finish else {
+            sweeps.waiting.push_back(sweep);
+            return Ok((changed, StepOutcome::GoesOn));
         };
-        let header_row = header.as_ref().map(|(row, _)| row);
-        let is_overtaken = header_row.into_iter().chain(&floor_rows).chain([&queue_row]).any(is_written);
-        // Only a changed header makes a writer prepare its write again.
-        if is_overtaken || (writers_wait && header.is_some()) {
-            sweeper.go_on(sweep, true);
-            return (changed, StepOutcome::PutOff);
+        if is_written(sweep.queue_row()) || (writers_wait && !floor_rows.is_empty()) {
+            sweeps.waiting.push_back(sweep);
+            return Ok((changed, StepOutcome::PutOff));
         }
-        sweeper.was_put_off = false;
-        let header = header.map(|(row, value)| (row, Some(value)));
-        changed.extend(header.into_iter().chain(floor_rows.into_iter().chain([queue_row]).map(|row| (row, None))));
-        (changed, StepOutcome::Finished)
+        if !floor_rows.is_empty()
+            && let Some(mut header) = Header::latest(active, &name, header_row, data_type)?
+        {
+            header.floors = header.floors.saturating_sub(u32::try_from(floor_rows.len()).unwrap_or(u32::MAX));
+            changed.insert(name.row.clone(), Some(header.encode(&name)));
+        }
+        sweeps.rows.remove(sweep.queue_row());
+        changed.extend(floor_rows.into_iter().chain([sweep.queued.0]).map(|row| (row, None)));
+        Ok((changed, StepOutcome::Finished))
     }
 }
 
@@ -187,24 +182,27 @@ pub(crate) enum StepOutcome {
 }
 
 impl Sweep {
-    /// The sweep for a row of the queue.
-    fn begin(queue_row: Bytes, queue_value: Bytes) -> Result<Self, StoreError> {
-        let (key, value) = row_value::open(&queue_row, queue_value)?;
-        let (data_type, path) = row_key::parse_queue(&key)?;
-        let name = row_value::decode_queue(value)?;
-        Ok(Self { queue_row, data_type, path, name, ended: None, behind: None })
+    pub(crate) fn queue_row(&self) -> &Bytes {
+        &self.queued.0
     }
 
     /// Reads the next rows, and prepares their deletion.
-    fn step(mut self, view: &TreeView, rows_max: usize) -> Result<Step, StoreError> {
-        let header = Header::find(view, &self.name)?.filter(|header| header.data_type == Some(self.data_type));
+    ///
+    /// # Errors
+    /// When a row cannot be read.
+    pub(crate) fn prepare(mut self, view: &TreeView, rows_max: usize) -> Result<Step, StoreError> {
+        let (key, value) = row_value::open(&self.queued.0, self.queued.1.clone())?;
+        let (data_type, path) = row_key::parse_queue(&key)?;
+        let name = row_value::decode_queue(value)?;
+        let header_row = view.get(&name.row)?;
+        let header = header_row.as_ref().map(Header::of_row).transpose()?;
         let mut floor_rows = Vec::new();
-        let ended = match &header {
+        let ended = match header.filter(|header| header.data_type == Some(data_type)) {
             None => Ended::All,
             Some(header) => {
                 let mut floors = CausalContext::new();
                 for &(actor, _) in &header.actors {
-                    let floor = row_key::floor(self.data_type, &self.path, actor);
+                    let floor = row_key::floor(data_type, &path, actor);
                     if let Some(time) = row_value::time_at(view, &floor)? {
                         floors.see(Dot { actor, time });
                         floor_rows.push(floor.row);
@@ -213,28 +211,29 @@ impl Sweep {
                 Ended::Covered(floors)
             }
         };
-        if self.ended.as_ref() != Some(&ended) {
+        let (dead, is_last) = self.dead_rows(view, data_type, &path, &ended, rows_max)?;
+        let has_risen = *self.ended_at_start.get_or_insert_with(|| ended.clone()) != ended;
+        if is_last && has_risen {
+            self.ended_at_start = None;
             self.behind = None;
         }
-        let (dead, is_last) = self.dead_rows(view, &ended, rows_max)?;
-        self.ended = Some(ended);
-        if !is_last {
-            return Ok(Step { sweep: self, dead, finish: None });
-        }
-        let header = header.filter(|_| !floor_rows.is_empty()).map(|mut header| {
-            header.floors = header.floors.saturating_sub(u32::try_from(floor_rows.len()).unwrap_or(u32::MAX));
-            (self.name.row.clone(), header.encode(&self.name))
-        });
-        let finish = Finish { header, floor_rows, queue_row: self.queue_row.clone() };
-        Ok(Step { sweep: self, dead, finish: Some(finish) })
+        let finish = (is_last && !has_risen).then_some(Finish { data_type, name, header_row, floor_rows });
+        Ok(Step { sweep: self, seen: view.sequence(), dead, finish })
     }
 
     /// Returns the dead rows among the next ones, and whether these were the last rows.
-    fn dead_rows(&mut self, view: &TreeView, ended: &Ended, rows_max: usize) -> Result<(Vec<Bytes>, bool), StoreError> {
+    fn dead_rows(
+        &mut self,
+        view: &TreeView,
+        data_type: RowId,
+        path: &Path,
+        ended: &Ended,
+        rows_max: usize,
+    ) -> Result<(Vec<Bytes>, bool), StoreError> {
         if matches!(ended, Ended::Covered(covered) if covered.is_empty()) {
             return Ok((Vec::new(), true));
         }
-        let prefix = row_key::subtree(self.data_type, &self.path);
+        let prefix = row_key::subtree(data_type, path);
         let page = view.page(Range::prefix(row_key::scan_prefix(&prefix)), self.behind.as_deref(), rows_max)?;
         let is_last = page.resume_after.is_none();
         self.behind = page.resume_after.or(page.rows.last().map(|(row, _)| row.clone())).or(self.behind.take());
@@ -242,7 +241,7 @@ impl Sweep {
         for (row, value) in page.rows {
             if match ended {
                 Ended::All => true,
-                Ended::Covered(covered) => floors::ends(&self.path, covered, &row, value)?,
+                Ended::Covered(covered) => floors::ends(path, covered, &row, value)?,
             } {
                 dead.push(row);
             }

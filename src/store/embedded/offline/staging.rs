@@ -81,13 +81,14 @@ impl Staging {
         let open = |name| Tables::open(&staged.join(name), SCRATCH_CACHE_BYTES).map_err(|error| failed(dir, error));
         let (tables, scratch) = (open(TABLES_DIR)?, open(SCRATCH_DIR)?);
         let empty = TreeView::of_tables(tables.current());
-        let mut load = TableLoad::new(Ingest::new(&tables, &scratch).map_err(io)?, empty, *rows, *new_actor);
+        let tree = tables.tree();
+        let mut load = TableLoad::new(Ingest::new(&tables, &tree, &scratch).map_err(io)?, empty, *rows, *new_actor);
         let filled = match fill(&mut load) {
             Ok(filled) => filled,
             refused => return Ok(refused),
         };
         load.finish().map_err(|error| failed(dir, error))?;
-        drop((tables, scratch));
+        drop((tree, tables, scratch));
         remove_dir(&staged.join(SCRATCH_DIR))
             .and_then(|_| directory::write_format(&staged, &**log_disk))
             .map_err(io)?;

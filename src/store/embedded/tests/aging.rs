@@ -1,4 +1,4 @@
-//! Long-lived maps whose members keep changing. These tests count physical work, including the tombstones that scans
+//! Long-lived maps and queues whose contents keep changing. These tests count physical work, including the tombstones that scans
 //! step over. `OMBAK_SEED` repeats one history.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -6,9 +6,10 @@ use std::collections::{BTreeSet, VecDeque};
 use fastrand::Rng;
 
 use super::super::cleanup::Cleanup;
-use super::super::tree::layers::VISITED_ROWS;
+use super::super::tree::counts::VISITED_ROWS;
 use super::super::tree::merge_control::Priority;
 use super::super::tree::waste::Waste;
+use super::model::{Item, Model};
 use super::*;
 use crate::support::test_sizes::sized;
 
@@ -100,6 +101,13 @@ impl AgingMap {
         visited as usize
     }
 
+    /// Updates the map as a client that never pauses: background work gets one step.
+    fn update_at_once(&mut self, removal: Removal, adds: usize) {
+        let entry = self.entry(0, removal, adds);
+        self.bench.commits.write(entry).unwrap();
+        self.bench.sweep();
+    }
+
     /// Checks a field's members, and returns the number of rows that reading them visited.
     fn fetch(&self, field: usize) -> usize {
         let (path, expected) = &self.fields[field];
@@ -125,7 +133,7 @@ impl AgingMap {
     }
 }
 
-fn seeds(count: u64) -> std::ops::Range<u64> {
+pub(super) fn seeds(count: u64) -> std::ops::Range<u64> {
     std::env::var("OMBAK_SEED").ok().map(|seed| seed.parse().unwrap()).map_or(0..count, |seed| seed..seed + 1)
 }
 
@@ -147,6 +155,9 @@ fn the_cost_of_a_busy_field_does_not_grow_with_its_age() {
             map.compact();
         }
         map.update(0, Removal::Oldest(backlog), 0);
+        // The first read steps over the whole backlog.
+        map.fetch(0);
+        Flusher::new(&map.bench.commits).finish_background_work();
         let before = map.bench.tree.counts();
         // Tombstones of flushed rows may stay for a while, as long as the object has more live rows.
         let mut flushed = live + if backlog <= idle + live { backlog } else { 0 };
@@ -170,13 +181,116 @@ fn the_cost_of_a_busy_field_does_not_grow_with_its_age() {
 }
 
 #[test]
-fn a_map_that_shrinks_is_packed_again_without_being_read() {
+fn a_map_that_shrinks_is_packed_again_after_a_read() {
     let mut map = AgingMap::new(1, RowLimits::default(), 1);
     map.update(0, Removal::Oldest(0), 2010);
     map.compact();
     map.update(0, Removal::Oldest(2000), 0);
+    map.fetch(0);
+    Flusher::new(&map.bench.commits).finish_background_work();
     assert!(!map.header().is_spread());
     assert_eq!(map.fetch(0), 0);
+}
+
+/// Returns the rows that reading the first ten of a range visits.
+fn first_page(tree: &Tree, prefix: &[u8]) -> u64 {
+    VISITED_ROWS.set(0);
+    let mut rows = tree.view().iter(Range::prefix(prefix));
+    assert!((0..10).all(|_| rows.next().unwrap().is_some()));
+    drop(rows);
+    VISITED_ROWS.get()
+}
+
+/// Checks that a queue's reads cost no more at the end than at the start, and that its data is not rewritten.
+fn check_queue(what: &str, store: &mut Model, prefix: &[u8], advance: impl Fn(&mut Model, u32)) {
+    const ITEMS: u32 = 3000;
+    let before = store.tree().table_counts().merged_bytes;
+    let mut visited = Vec::new();
+    for number in 0..ITEMS {
+        advance(store, number);
+        visited.push(first_page(store.tree(), prefix));
+        if number % 1000 == 500 {
+            store.flush();
+        }
+    }
+    let [young, old] = [100, ITEMS as usize - 100].map(|from| visited[from..from + 100].iter().sum::<u64>() / 100);
+    assert!(old <= 2 * young, "{what}: {young} rows at first, and {old} later");
+    assert_eq!(store.tree().table_counts().merged_bytes, before, "{what}");
+    assert!(store.tree().garbage().bytes() < 1000 * u64::from(ITEMS), "{what}: scans count as garbage");
+}
+
+#[test]
+fn the_first_page_of_a_queue_does_not_pay_for_what_was_taken_before() {
+    let with_objects = |count| {
+        let mut store = Model::new(1);
+        store.start().unwrap();
+        (0..count).for_each(|number| store.put(Item::Object(2 * number), 10));
+        store.put(Item::Set(0), 4000);
+        store.compact().unwrap();
+        store
+    };
+    let mut store = with_objects(0);
+    let puts = store.tree().counts().put;
+    check_queue("members", &mut store, &[row_key::CELLS], |store, _| store.remove_members(Item::Set(0), 1));
+    assert_eq!(store.tree().counts().put, puts, "the remaining members are not copied");
+    check_queue("keys", &mut with_objects(10), row_key::names(), |store, number| {
+        store.put(Item::Object(2 * (number + 10)), 10);
+        store.delete(Item::Object(2 * number));
+    });
+    // An object's index term is its size.
+    check_queue("index entries", &mut with_objects(3010), b"i", |store, number| {
+        store.put(Item::Object(2 * number), 11)
+    });
+}
+
+#[test]
+fn the_removal_of_a_large_field_ends_while_a_client_keeps_replacing_it() {
+    const MEMBERS: usize = 20_000;
+    for seed in 0..2 {
+        let mut map = AgingMap::new(seed, RowLimits::default(), 1);
+        map.has_ordered_names = seed == 0;
+        map.update(0, Removal::Oldest(0), MEMBERS);
+        map.compact();
+        let before = map.bench.tree.counts();
+        let updates = 2 * MEMBERS / RowLimits::default().rows_swept_per_step_max;
+        for _ in 0..updates {
+            map.update_at_once(Removal::Field, 3);
+            assert!(map.bench.commits.queue().sweeps.len() <= 1);
+        }
+        assert_eq!(map.header().floors, 0);
+        // Each update puts its members, the header and at most a floor with its sweep.
+        assert!(map.bench.tree.counts().since(before).put <= 7 * updates as u64);
+        map.fetch(0);
+        map.assert_no_leftover_rows();
+    }
+}
+
+#[test]
+fn a_field_that_is_replaced_without_a_pause_stays_cheap_to_read() {
+    let mut map = AgingMap::new(1, RowLimits::default(), 1);
+    for update in 0..40 {
+        map.update_at_once(Removal::Field, 300);
+        let visited = map.fetch(0);
+        assert!(visited <= 4 * 300, "{visited} rows after {update} updates");
+    }
+}
+
+#[test]
+fn removed_rows_are_not_copied() {
+    for is_copying in [false, true] {
+        let mut map = due_for_cleanup();
+        let entry = map.entry(0, Removal::Field, 0);
+        let Bench { commits, tree, .. } = &map.bench;
+        let mut cleanup = Cleanup::begin(commits).unwrap();
+        while is_copying && commits.queue().copy.is_none() {
+            assert_eq!(cleanup.step(commits, &tree.view()), StepOutcome::GoesOn);
+        }
+        commits.write(entry).unwrap();
+        let before = tree.counts();
+        while cleanup.step(commits, &tree.view()) != StepOutcome::Finished {}
+        assert_eq!(tree.counts().since(before).put, 0);
+        map.assert_no_leftover_rows();
+    }
 }
 
 #[test]
@@ -199,7 +313,7 @@ fn cleanups_lose_nothing_between_writes_flushes_and_crashes() {
             let (id_before, Bench { commits, tree, .. }) = (map.header().data_type, &map.bench);
             if cleanup.is_none() {
                 (0..10).for_each(|_| _ = map.bench.sweep());
-                tree.garbage().objects.add(&row_key::name(&object("k")).row, Waste { deleted: 0, skipped: 1 << 20 });
+                tree.garbage().objects.add(&row_key::name(&object("k")).row, Waste { once: 0, repeated: 1 << 20 });
                 cleanup = Cleanup::begin(commits);
             }
             let mut step = |view| _ = cleanup.take_if(|cleanup| cleanup.step(commits, &view) == StepOutcome::Finished);
@@ -231,13 +345,15 @@ fn cleanups_lose_nothing_between_writes_flushes_and_crashes() {
     assert!(switches > 0);
 }
 
-/// A map whose first field has 600 members, and 900 tombstones that no cleanup has seen yet.
+/// A map whose first field has 600 members, and 900 tombstones between them that many reads have met.
 fn due_for_cleanup() -> AgingMap {
     let mut map = AgingMap::new(1, RowLimits::default(), 1);
+    map.has_ordered_names = false;
     map.update(0, Removal::Oldest(0), 1500);
     map.compact();
     let entry = map.entry(0, Removal::Oldest(900), 0);
     map.bench.commits.write(entry).unwrap();
+    (0..12).for_each(|_| _ = map.fetch(0));
     map
 }
 

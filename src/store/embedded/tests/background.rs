@@ -27,6 +27,24 @@ fn a_large_sweep_makes_few_runs_and_leaves_half_of_the_budget_to_clients() {
     model.compare();
 }
 
+#[test]
+fn a_sweep_advances_although_a_flush_is_always_due() {
+    let mut bench = Bench::new();
+    let limits = RowLimits { rows_swept_per_step_max: 128, ..LIMITS };
+    bench.commits = Commits::new(bench.tree.clone(), limits, MIB, u64::MAX, LogPosition(0)).unwrap();
+    bench.commits.watermarks.durable.reach(LogPosition(u64::MAX));
+    let (name, path) = (object("k"), set("s"));
+    let dot = bench.update(&name, None, &path, &(0..=255).collect::<Vec<u8>>()).unwrap();
+    bench.update(&name, floor(&path, dot), &path, &[]).unwrap();
+    let mut flusher = Flusher::new(&bench.commits);
+    for _ in 0..3 {
+        bench.commits.write(LogEntry::Record("large".into(), Some(vec![1; MIB / 2].into()))).unwrap();
+        let frozen = flusher.next_memtable().unwrap();
+        flusher.flush(&frozen).unwrap();
+    }
+    assert_eq!(bench.floors(&name), 0);
+}
+
 /// Flushes until there are so many runs.
 fn pile_up(bench: &mut Bench, runs: usize) {
     while bench.tree.new_runs() < runs {

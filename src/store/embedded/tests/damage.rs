@@ -359,6 +359,8 @@ fn a_repair_finds_the_cells_that_a_cleanup_has_moved_if_only_an_older_header_sur
     model.put(Item::Set(0), 600);
     model.compact().unwrap();
     model.remove_members(Item::Set(0), 400);
+    let waste = super::super::tree::waste::Waste { once: 0, repeated: 1 << 20 };
+    model.tree().garbage().objects.add(&row_key::name(&Item::Set(0).name()).row, waste);
     wait_until(|| model.tree().counts().deleted > 600 && !model.store().commits.is_flusher_busy());
     // These rows separate the set's header from its cells.
     (0..50).for_each(|number| model.put(Item::Object(number), 300));

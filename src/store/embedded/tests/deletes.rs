@@ -1,8 +1,8 @@
 //! Deleted data gives its space back, and scans do not step over it for ever.
 
 use super::super::log_entry::LogEntry;
-use super::super::reclaim::{Reclaim, Reclaimer};
-use super::super::tree::layers::VISITED_ROWS;
+use super::super::reclaim::Reclaimer;
+use super::super::tree::counts::VISITED_ROWS;
 use super::super::tree::merge_control::Priority;
 use super::model::{Item, MIB, Model, wait_until};
 
@@ -12,11 +12,11 @@ fn started() -> Model {
     model
 }
 
-/// What the merger does if nothing more is written.
-fn decision(model: &Model) -> Option<Reclaim> {
+/// Whether the merger merges all tables if nothing more is written.
+fn would_compact(model: &Model) -> bool {
     let mut reclaimer = Reclaimer::default();
-    reclaimer.decide(model.tree());
-    reclaimer.decide(model.tree())
+    reclaimer.is_due(model.tree());
+    reclaimer.is_due(model.tree())
 }
 
 #[test]
@@ -28,7 +28,7 @@ fn a_few_large_values_among_many_small_ones_give_their_space_back_also_after_a_r
         let mut model = started();
         (0..500).for_each(|number| model.put(family(number), if number < 3 { MIB } else { 10 }));
         model.flush();
-        assert!(model.tree().stored().size_bytes() > 3 * MIB as u64 && decision(&model).is_none());
+        assert!(model.tree().stored().size_bytes() > 3 * MIB as u64 && !would_compact(&model));
         (0..3).for_each(|number| model.delete(family(number)));
         if let Some(end) = end {
             end(&mut model);
@@ -39,17 +39,17 @@ fn a_few_large_values_among_many_small_ones_give_their_space_back_also_after_a_r
     for model in models.collect::<Vec<_>>() {
         wait_until(|| model.tree().stored().size_bytes() < MIB as u64 / 4);
         model.compare();
-        assert_eq!(decision(&model), None, "nothing is merged again");
+        assert!(!would_compact(&model), "nothing is merged again");
     }
 }
 
 #[test]
-fn an_emptied_set_is_cleaned_up_without_rewriting_other_data() {
+fn an_emptied_set_is_read_quickly_without_rewriting_other_data() {
     let mut model = started();
     (0..4).for_each(|number| model.put(Item::Object(number), 2 * MIB));
     model.put(Item::Set(0), 1000);
     model.flush();
-    model.remove_members(Item::Set(0), 900);
+    model.remove_members(Item::Set(0), 950);
     model.flush();
     wait_until(|| {
         VISITED_ROWS.set(0);
@@ -57,16 +57,7 @@ fn an_emptied_set_is_cleaned_up_without_rewriting_other_data() {
         VISITED_ROWS.get() <= 100
     });
     (0..4).for_each(|_| model.compare());
-    assert_eq!((decision(&model), model.tree().table_counts().merged_bytes), (None, 0));
-}
-
-#[test]
-fn an_idle_store_drops_deleted_rows_that_never_reached_the_tables() {
-    let mut model = started();
-    (0..300).for_each(|number| model.put(Item::Object(number), 10));
-    (0..300).for_each(|number| model.delete(Item::Object(number)));
-    wait_until(|| model.tree().active().deletes() == 0);
-    model.compare();
+    assert_eq!((would_compact(&model), model.tree().table_counts().merged_bytes), (false, 0));
 }
 
 #[test]
@@ -96,8 +87,8 @@ fn new_long_keys_are_refused_while_they_take_too_much_memory_and_deletes_make_ro
 
 #[test]
 fn long_keys_are_limited_before_they_are_flushed() {
-    let mut bench = super::Bench::new();
-    bench.commits.long_keys.index_bytes_max = 70_010;
+    let bench = super::Bench::new();
+    bench.tree.tables().sizing.set_memory(8 * 70_010);
     let write =
         |number: &usize| bench.commits.write(LogEntry::Record(format!("{number:<7000}").into(), Some("v".into())));
     assert_eq!((0..100).filter(|number| write(number).is_ok()).count(), 30);
@@ -105,17 +96,16 @@ fn long_keys_are_limited_before_they_are_flushed() {
 
 #[test]
 fn a_compaction_divides_an_oversized_index_among_many_tables() {
-    let mut bench = super::Bench::new();
+    let bench = super::Bench::new();
     for number in 0..100 {
         bench.commits.write(LogEntry::Record(format!("{number:<7000}").into(), Some("v".into()))).unwrap();
     }
     bench.flush();
-    let [within_limit, oversized] = [1_000_000, 100_000].map(|index_bytes_max| {
-        bench.commits.long_keys.index_bytes_max = index_bytes_max;
-        bench.commits.tables_changed();
+    let [within_limit, oversized] = [1_000_000, 20_000].map(|index_bytes_max| {
+        bench.tree.tables().sizing.set_memory(8 * index_bytes_max);
         bench.tree.tables().merge_all(Priority::Ordered).unwrap();
         bench.tree.show_tables();
-        bench.tree.table_counts().tables
+        bench.tree.stored().pinned_index_bytes() / bench.tree.table_counts().tables
     });
-    assert!(within_limit == 1 && oversized >= 10, "{within_limit} and {oversized} tables");
+    assert!(within_limit >= 700_000 && oversized < 70_000, "{within_limit} and {oversized} bytes of index per table");
 }

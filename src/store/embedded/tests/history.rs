@@ -115,17 +115,17 @@ impl History {
         self.model.compact().unwrap();
     }
 
-    /// Writes new objects, and much less than there is. So they are merged into a level of their own, and their
-    /// values then move behind those in the last level.
+    /// Writes new objects, and much less than there is. So they are merged into levels of their own, and their values
+    /// then move behind those in the next level.
     fn growing_phase(&mut self) {
-        for number in 0..=NEW_RUNS_MERGED as u32 {
+        for number in 0..20 * NEW_RUNS_MERGED as u32 {
             wait_until(|| self.model.tree().new_runs() < NEW_RUNS_MERGED);
             self.model.put(Item::Object(6000 + number), MIB / 10);
             self.flush();
+            if ["a table that moved to another level", "three levels"].iter().all(|shape| self.shapes[shape] > 0) {
+                return;
+            }
         }
-        let has_moved_on = |(level, ids): &(usize, Vec<u64>)| *level == 6 || ids.len() < NEW_RUNS_MERGED / 2;
-        wait_until(|| self.model.tree().tables().layout().iter().all(has_moved_on));
-        self.flush();
     }
 
     /// Flushes, and compares all rows with those that the crate reads.

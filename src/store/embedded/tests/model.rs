@@ -34,7 +34,7 @@ impl Item {
         format!("{number:06}{}", "x".repeat(if number % 1000 == 999 { 9000 } else { 0 }))
     }
 
-    fn name(self) -> ObjectName {
+    pub(super) fn name(self) -> ObjectName {
         let bucket = if matches!(self, Self::Set(_)) { "sets" } else { "objects" };
         ObjectName { bucket: BucketName::new(None, bucket.into()), key: self.key().into() }
     }

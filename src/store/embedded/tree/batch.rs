@@ -8,7 +8,7 @@ use super::blocks::SHORT_KEY_BYTES_MAX;
 use super::bulk::BulkBuilder;
 use super::changes::{ChangedRow, ChangedRows, Changes, ROWS_ONE_BY_ONE_MAX};
 
-use super::layers::{Tombstones, TreeView};
+use super::layers::TreeView;
 use super::memtable::SequenceNumber;
 use super::view::{Range, View, Visitor};
 use crate::support::receipt::{Cause, StoreError};
@@ -32,7 +32,8 @@ pub(crate) struct Batch {
 /// The changes of a write, which was prepared from the rows at one sequence number.
 pub(crate) struct Prepared {
     pub(crate) changes: Changes,
-    pub(crate) tombstones: Option<Box<Tombstones>>,
+    /// The keys of the [transient](super::transient) rows that the write deletes.
+    pub(crate) transient: Vec<Bytes>,
     /// The sweeps that these changes need.
     pub(crate) queued: Vec<Queued>,
     /// The sequence number.
@@ -158,12 +159,8 @@ impl Batch {
             unread => Changes::with_bulks(self.changed, unread.unwrap_or_default()),
         };
         changes.last = self.last;
-        let tombstones = (changes.rows.values().any(Option::is_none) || !changes.bulks.is_empty()).then(|| {
-            let mut deleted = changes.rows.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key);
-            Box::new(
-                self.view.classify_deletes(&mut deleted, changes.bulks.iter().map(|bulk| bulk.counts.deleted).sum()),
-            )
-        });
-        Prepared { changes, tombstones, queued: self.queued, seen: self.view.sequence() }
+        let mut deleted = changes.rows.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key);
+        let transient = if changes.rows.is_empty() { Vec::new() } else { self.view.transient_among(&mut deleted) };
+        Prepared { changes, transient, queued: self.queued, seen: self.view.sequence() }
     }
 }

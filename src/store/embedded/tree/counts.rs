@@ -9,6 +9,19 @@ use thread_local::ThreadLocal;
 use super::bulk;
 use crate::support::telemetry::work;
 
+#[cfg(test)]
+thread_local! {
+    /// The versions of live and deleted rows that the scans of this thread have stepped over.
+    pub(crate) static VISITED_ROWS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
+}
+
+/// Counts one step of a scan, for tests.
+#[inline(always)]
+pub(super) fn note_visit() {
+    #[cfg(test)]
+    VISITED_ROWS.set(VISITED_ROWS.get() + 1);
+}
+
 /// Rows and bytes since the store was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RowCounts {

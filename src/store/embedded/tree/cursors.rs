@@ -7,6 +7,7 @@ use std::ops::{Bound, ControlFlow};
 
 use bytes::Bytes;
 
+use super::counts::note_visit;
 use super::memtable::{Entry, Linked, Memtable, SequenceNumber};
 use super::view::{Borrowed, is_before};
 use crate::support::receipt::watermark::LogPosition;
@@ -89,6 +90,7 @@ impl<'a> Cursors<'a> {
     }
 
     fn step(&mut self, at: usize) {
+        note_visit();
         let cursor = &mut self.cursors[at];
         if cursor.step() && cursor.read(self.end, self.sequence) {
             self.sort_in(at);

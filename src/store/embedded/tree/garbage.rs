@@ -1,5 +1,5 @@
-//! Estimates what a merge of all tables would gain, in bytes: the space of deleted data, and the work of the listings and
-//! index queries that step over it. The crate's own merges look only at the sizes of levels.
+//! Estimates the disk space that a merge of all tables would free. The crate's own merges look only at the sizes of
+//! levels.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -12,8 +12,6 @@ use crate::store::pacing::Pacer;
 /// To look up a row costs about as much as to flush this many bytes.
 const LOOK_UP_BYTES: usize = 512;
 
-/// To step over the mark of a deleted row costs about as much as to merge this many bytes.
-pub(super) const SKIPPED_ROW_BYTES: u64 = 256;
 /// The size of a typical tombstone in a table.
 pub(super) const DELETE_MARK_BYTES: u64 = 32;
 

@@ -8,7 +8,7 @@ use std::collections::btree_map::Entry;
 use std::{io, mem};
 
 use bytes::Bytes;
-use lsm_tree::{AbstractTree, AnyIngestion, Guard, SeqNo};
+use lsm_tree::{AbstractTree, AnyIngestion, AnyTree, Guard, SeqNo};
 
 use super::damage::tables_error;
 use super::merge_control::Priority;
@@ -27,6 +27,7 @@ const ROW_BYTES: usize = 160;
 /// Takes rows in any order. Of two with the same key, the later one counts.
 pub(crate) struct Ingest<'a> {
     tables: &'a Tables,
+    tree: &'a AnyTree,
     /// By [`row_key::table`].
     streams: Vec<(Vec<u8>, Stream<'a>)>,
     writeback: WritebackAside,
@@ -43,15 +44,15 @@ struct Stream<'a> {
 }
 
 impl<'a> Ingest<'a> {
-    /// Both `tables` and `scratch` must be empty.
+    /// Both `tables` and `scratch` must be empty. `tree` is that of `tables`.
     ///
     /// # Errors
     /// When the system cannot start a thread.
-    pub(crate) fn new(tables: &'a Tables, scratch: &'a Tables) -> io::Result<Self> {
+    pub(crate) fn new(tables: &'a Tables, tree: &'a AnyTree, scratch: &'a Tables) -> io::Result<Self> {
         tables.hurry();
         scratch.hurry();
         let (writeback, (streams, unsorted)) = (WritebackAside::start(&tables.control.syncs)?, Default::default());
-        Ok(Self { tables, streams, writeback, scratch, unsorted, unsorted_bytes: 0, large_values: 0 })
+        Ok(Self { tables, tree, streams, writeback, scratch, unsorted, unsorted_bytes: 0, large_values: 0 })
     }
 
     /// # Errors
@@ -71,7 +72,7 @@ impl<'a> Ingest<'a> {
         let stream = match self.streams.iter().position(|(found, _)| found == table) {
             Some(at) => &mut self.streams[at].1,
             None => {
-                let ingestion = self.tables.tree.ingestion().map_err(tables_error)?;
+                let ingestion = self.tree.ingestion().map_err(tables_error)?;
                 &mut self.streams.push_mut((table.to_vec(), Stream { ingestion, last: Bytes::new() })).1
             }
         };
@@ -113,12 +114,12 @@ impl<'a> Ingest<'a> {
         }
         // A table file has rows of one kind, so that it fits between the others.
         let mut late = BTreeMap::new();
-        for row in self.scratch.tree.iter(SeqNo::MAX, None) {
+        for row in self.scratch.tree().iter(SeqNo::MAX, None) {
             let (key, value) = row.into_inner().map_err(tables_error)?;
             let key = Bytes::from(key).slice(1..);
             let ingestion = match late.entry(row_key::table(&key).to_vec()) {
                 Entry::Occupied(entry) => entry.into_mut(),
-                Entry::Vacant(entry) => entry.insert(self.tables.tree.ingestion().map_err(tables_error)?),
+                Entry::Vacant(entry) => entry.insert(self.tree.ingestion().map_err(tables_error)?),
             };
             ingestion.write(key, value).map_err(tables_error)?;
         }
@@ -140,11 +141,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let open = |name| Tables::open(&dir.path().join(name), 0).unwrap();
         let (tables, scratch) = (open("rows"), open("scratch"));
-        let mut ingest = Ingest::new(&tables, &scratch).unwrap();
+        let tree = tables.tree();
+        let mut ingest = Ingest::new(&tables, &tree, &scratch).unwrap();
         rows.iter().for_each(|(key, value)| ingest.put(key.clone(), value.clone()).unwrap());
         ingest.finish().unwrap();
         let next_id = tables.next_id();
-        drop(tables);
+        drop((tree, tables));
         let tables = open("rows");
         assert!(tables.rows_by_crate() == Vec::from_iter(BTreeMap::from_iter(rows.to_vec())));
         assert!(matches!(tables.layout()[..], [(6, _)]), "{:?}", tables.layout());

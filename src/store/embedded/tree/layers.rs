@@ -11,10 +11,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::changes::Changes;
+use super::changes::{ChangedRow, Changes};
 use super::counts::Counters;
 use super::cursors::Cursors;
-use super::garbage::{Garbage, SKIPPED_ROW_BYTES};
+use super::empty_ranges::{DeletedRun, EmptyRanges, JUMP_ROWS};
+use super::garbage::Garbage;
 use super::kept_rows::{KeptBytes, KeptRows, Unread};
 use super::memtable::{Memtable, SequenceNumber};
 use super::outdated::Outdated;
@@ -34,12 +35,6 @@ const TOMBSTONES_PER_PAGE_ROW: usize = 64;
 /// A page ends with the row that reaches this size.
 const PAGE_BYTES: usize = 1024 * 1024;
 
-#[cfg(test)]
-thread_local! {
-    /// The live and dead rows that the scans of this thread have visited.
-    pub(crate) static VISITED_ROWS: Cell<u64> = const { Cell::new(0) };
-}
-
 /// The layers for all reads from a sequence number on.
 #[derive(Clone)]
 pub(crate) struct Layers {
@@ -47,6 +42,7 @@ pub(crate) struct Layers {
     pub(crate) since: SequenceNumber,
     pub(crate) counters: Arc<Counters>,
     pub(crate) garbage: Arc<Garbage>,
+    pub(crate) empty_ranges: Arc<EmptyRanges>,
     pub(crate) outdated: Arc<Outdated>,
     pub(crate) active: Arc<Memtable>,
     pub(crate) frozen: Option<Arc<Memtable>>,
@@ -70,6 +66,7 @@ impl Layers {
             since,
             counters,
             garbage,
+            empty_ranges: Arc::default(),
             outdated,
             active,
             frozen: None,
@@ -109,6 +106,7 @@ impl Layers {
 pub(super) fn write_rows(
     active: &Memtable,
     counters: &Counters,
+    empty_ranges: &EmptyRanges,
     changes: Changes,
     sequence: SequenceNumber,
     position: LogPosition,
@@ -116,6 +114,9 @@ pub(super) fn write_rows(
     let Changes { rows, last, bulks } = changes;
     for bulk in bulks {
         counters.note_bulk(&bulk.counts);
+        if bulk.counts.put > 0 {
+            empty_ranges.note_bulk(&bulk, sequence);
+        }
         active.link(bulk, sequence, position);
     }
     let write = |(key, value): (Bytes, Option<Bytes>)| {
@@ -126,7 +127,9 @@ pub(super) fn write_rows(
             }
             None => counters.note_deleted(),
         }
-        active.write(key, value, sequence, position);
+        if let Some(key) = active.write(key, value, sequence, position) {
+            empty_ranges.note_put(key, sequence);
+        }
     };
     if !rows.is_empty() {
         rows.into_iter().for_each(write);
@@ -141,7 +144,7 @@ pub(crate) struct TreeView {
     sequence: SequenceNumber,
     /// The position of the latest write that this view has seen.
     seen: Cell<LogPosition>,
-    /// The header key of the object whose cells are read or deleted.
+    /// The header key of the object whose cells are read.
     object: RefCell<Option<Bytes>>,
 }
 
@@ -149,18 +152,10 @@ pub(crate) struct TreeView {
 #[derive(Default)]
 pub(crate) struct Page {
     pub(crate) rows: Vec<(Bytes, Bytes)>,
+    /// The tombstones that were stepped over, and not jumped over.
     pub(crate) tombstones: usize,
     /// `None` if the range has ended.
     pub(crate) resume_after: Option<Bytes>,
-}
-
-/// The tombstones of one write, as far as they concern scans.
-#[derive(Default)]
-pub(crate) struct Tombstones {
-    /// The keys of the [transient](super::transient) rows.
-    pub(crate) transient: Vec<Bytes>,
-    /// An object, and the number of other tombstones among its cells.
-    pub(crate) lasting: Option<(Bytes, u64)>,
 }
 
 impl TreeView {
@@ -176,7 +171,8 @@ impl TreeView {
     /// Makes a write in memory. This is for the only view [of tables](Self::of_tables).
     pub(crate) fn write(&mut self, changes: Changes, position: LogPosition) {
         self.sequence.0 += 1;
-        write_rows(&self.layers.active, &self.layers.counters, changes, self.sequence, position);
+        let Layers { active, counters, empty_ranges, .. } = &*self.layers;
+        write_rows(active, counters, empty_ranges, changes, self.sequence, position);
         self.layers.active.let_go(self.sequence);
     }
 
@@ -212,22 +208,17 @@ impl TreeView {
         self.seen.set(self.seen.get().max(position));
     }
 
-    /// Names the object to which the dead cells of later scans and deletes belong.
+    /// Names the object to which the dead cells of later scans belong.
     pub(crate) fn attribute_waste_to(&self, header_key: &Bytes) {
         self.object.replace(Some(header_key.clone()));
     }
 
-    /// Classifies the rows that a write deletes one by one. It deletes `in_bulks` further rows.
-    pub(crate) fn classify_deletes(&self, keys: &mut dyn Iterator<Item = &Bytes>, in_bulks: usize) -> Tombstones {
-        let (mut transient, mut lasting) = (Vec::new(), in_bulks as u64);
-        for key in keys.filter(|key| row_key::is_scanned(key)) {
-            if self.layers.active.has_single_row(key) && !self.may_be_in_older_layer(key) {
-                transient.push(key.clone());
-            } else {
-                lasting += u64::from(row_key::is_cell(key));
-            }
-        }
-        Tombstones { transient, lasting: self.object.take().filter(|_| lasting > 0).map(|object| (object, lasting)) }
+    /// Selects the [transient](super::transient) rows among those that a write deletes.
+    pub(crate) fn transient_among(&self, keys: &mut dyn Iterator<Item = &Bytes>) -> Vec<Bytes> {
+        let is_transient = |key: &&Bytes| {
+            row_key::is_scanned(key) && self.layers.active.has_single_row(key) && !self.may_be_in_older_layer(key)
+        };
+        keys.filter(is_transient).cloned().collect()
     }
 
     fn may_be_in_older_layer(&self, key: &[u8]) -> bool {
@@ -243,7 +234,7 @@ impl TreeView {
     /// When a row cannot be read.
     pub(crate) fn page(&self, range: Range, after: Option<&[u8]>, rows_max: usize) -> Result<Page, StoreError> {
         let mut rows = self.iter(after.into_iter().fold(range, Range::after));
-        (rows.stored.yields_deleted, rows.blame) = (true, Blame::Nobody);
+        (rows.yields_deleted, rows.object) = (true, None);
         let (mut page, mut size_bytes) = (Page::default(), 0);
         let _ended = rows.visit_uncounted(|key, value| {
             size_bytes += key.len() + value.len();
@@ -262,10 +253,8 @@ impl TreeView {
 
     /// The rows of a range. The result keeps them even if the view is dropped.
     pub(crate) fn iter(&self, range: Range) -> TreeRows {
-        let blame = match bound_key(&range.start).is_some_and(row_key::is_cell) {
-            true => self.object.borrow().clone().map_or(Blame::Nobody, Blame::Object),
-            false => Blame::Store,
-        };
+        let object =
+            self.object.borrow().as_ref().filter(|_| bound_key(&range.start).is_some_and(row_key::is_cell)).cloned();
         TreeRows {
             layers: self.layers.clone(),
             sequence: self.sequence,
@@ -277,10 +266,11 @@ impl TreeView {
             seen: LogPosition::default(),
             gate: Gate::OPEN,
             kept: None,
-            blame,
+            yields_deleted: false,
+            deleted_run: DeletedRun::default(),
+            object,
             returned: 0,
-            skipped: 0,
-            hidden: 0,
+            waste: Waste::default(),
         }
     }
 
@@ -342,7 +332,7 @@ pub(crate) struct TreeRows {
     layers: Arc<Layers>,
     sequence: SequenceNumber,
     stored: TableRows,
-    next_stored: Option<(Bytes, Bytes)>,
+    next_stored: Option<ChangedRow>,
     is_stored_read: bool,
     /// Where the scan goes on in the memtables. `None` if they have no more rows.
     in_memory_from: Option<Bound<Vec<u8>>>,
@@ -350,20 +340,13 @@ pub(crate) struct TreeRows {
     seen: LogPosition,
     gate: Gate,
     kept: Option<Arc<KeptRows>>,
-    blame: Blame,
+    /// Whether deleted rows are visited too, with empty values. No stored value is empty.
+    yields_deleted: bool,
+    deleted_run: DeletedRun,
+    /// The header key of the object that may need a cleanup if the scan meets many dead rows.
+    object: Option<Bytes>,
     returned: u64,
-    /// The tombstones in memtables that were stepped over.
-    skipped: u64,
-    /// The rows of tables that those tombstones hide.
-    hidden: u64,
-}
-
-/// What needs cleaning if a scan meets many dead rows.
-enum Blame {
-    Store,
-    /// The object with this header key.
-    Object(Bytes),
-    Nobody,
+    waste: Waste,
 }
 
 /// Makes a scan break before a large value, so that its reader can first get the memory for it.
@@ -400,7 +383,12 @@ impl RestingRows {
 
 impl Drop for TreeRows {
     fn drop(&mut self) {
-        self.count_garbage();
+        let Some(object) = &self.object else { return };
+        let repeated = self.waste.repeated + self.stored.old_versions;
+        let repeated = if repeated > self.returned.max(DEAD_ROWS_MIN) { repeated } else { 0 };
+        if repeated > 0 || self.waste.once > DEAD_ROWS_MIN {
+            self.layers.garbage.objects.add(object, Waste { repeated, ..self.waste });
+        }
     }
 }
 
@@ -442,33 +430,23 @@ impl TreeRows {
     /// Skips the unread rows before `key`. The scan never moves backwards, because a [detached](Self::detach) scan no
     /// longer has the earlier rows.
     fn skip_to(&mut self, key: &[u8]) -> Result<(), StoreError> {
-        let start = Bound::Included(key.to_vec());
-        if let Some(from) = self.in_memory_from.as_mut().filter(|from| bound_key(from) < Some(key)) {
-            from.clone_from(&start);
-        }
         if self.next_stored.is_none() && !self.is_stored_read {
-            self.next_stored = self.stored.next()?;
+            self.next_stored = self.stored.next_with_deleted()?;
+            self.is_stored_read = self.next_stored.is_none();
         }
-        if self.next_stored.take_if(|(next, _)| **next < *key).is_some() {
-            self.count_garbage();
-            self.stored = self.layers.stored.range(&Range { start, end: self.end.clone() });
-        }
+        self.deleted_run.rows = 0;
+        self.jump_to(key);
         Ok(())
     }
 
-    /// Reports the dead rows that the scan has stepped over, before `stored` is dropped.
-    fn count_garbage(&mut self) {
-        let [returned, in_memory, hidden] =
-            [&mut self.returned, &mut self.skipped, &mut self.hidden].map(std::mem::take);
-        let skipped = in_memory + hidden + self.stored.delete_marks + self.stored.old_versions;
-        #[cfg(test)]
-        VISITED_ROWS.set(VISITED_ROWS.get() + returned + skipped);
-        match &self.blame {
-            Blame::Store => self.layers.garbage.add((self.stored.delete_marks + hidden) * SKIPPED_ROW_BYTES),
-            Blame::Object(object) if skipped > returned.max(DEAD_ROWS_MIN) => {
-                self.layers.garbage.objects.add(object, Waste { deleted: 0, skipped });
-            }
-            Blame::Object(_) | Blame::Nobody => {}
+    /// Does the same if `key` is after the last row that was read from the tables, or the next one is known.
+    fn jump_to(&mut self, key: &[u8]) {
+        if let Some(from) = self.in_memory_from.as_mut().filter(|from| bound_key(from) < Some(key)) {
+            *from = Bound::Included(key.to_vec());
+        }
+        if self.next_stored.as_ref().is_none_or(|(next, _)| **next < *key) {
+            self.next_stored = None;
+            self.stored.jump_to(key);
         }
     }
 
@@ -490,11 +468,34 @@ impl TreeRows {
     }
 
     fn visit_uncounted(&mut self, mut visit: impl FnMut(Borrowed<'_>, Borrowed<'_>) -> Flow) -> Flow {
+        loop {
+            let mut target = None;
+            let flow = self.visit_until_jump(&mut target, &mut visit);
+            if flow.is_err() {
+                // The rows that cannot be read may be live.
+                self.deleted_run.rows = 0;
+            }
+            let Some(target) = target else { return flow };
+            self.waste.repeated += JUMP_ROWS;
+            self.jump_to(&target);
+            if !matches!(flow, Ok(ControlFlow::Continue(()))) {
+                return flow;
+            }
+        }
+    }
+
+    /// Visits rows until the visitor breaks, or until the scan reaches an empty range, whose end it stores in `target`.
+    #[inline(always)]
+    fn visit_until_jump(
+        &mut self,
+        target: &mut Option<Vec<u8>>,
+        visit: &mut impl FnMut(Borrowed<'_>, Borrowed<'_>) -> Flow,
+    ) -> Flow {
         let layers = &*self.layers;
         let mut in_memory = Cursors::new(self.end.as_ref().map(Vec::as_slice), self.sequence);
         let visited = loop {
             if self.next_stored.is_none() && !self.is_stored_read {
-                match self.stored.next() {
+                match self.stored.next_with_deleted() {
                     Ok(next) => (self.is_stored_read, self.next_stored) = (next.is_none(), next),
                     Err(error) => break Err(error),
                 }
@@ -510,7 +511,8 @@ impl TreeRows {
             let written = in_memory.first().filter(|first| stored_key.is_none_or(|key| *first.key() <= *key));
             let size_bytes = match (written, &self.next_stored) {
                 (Some(first), _) => first.value().map_or(0, |value| value.len()),
-                (None, stored) => stored.as_ref().map_or(0, |(_, row)| value_bytes(row)),
+                (None, Some((_, Some(row)))) => value_bytes(row),
+                (None, _) => 0,
             };
             if size_bytes > self.gate.bytes_max {
                 self.gate.stopped_bytes = size_bytes;
@@ -518,7 +520,7 @@ impl TreeRows {
             }
             // If the tables have the same row, theirs is older.
             let mut stored = self.next_stored.take_if(|(key, _)| written.is_none_or(|first| *first.key() == **key));
-            if let (None, Some((_, row))) = (written, &mut stored)
+            if let (None, Some((_, Some(row)))) = (written, &mut stored)
                 && Head::of(row).is_some()
             {
                 match layers.stored.whole(row.clone()) {
@@ -531,22 +533,26 @@ impl TreeRows {
                     self.seen = self.seen.max(first.position);
                     (first.key(), first.value())
                 }
-                (None, Some((key, value))) => (key.into(), Some(value.into())),
+                (None, Some((key, value))) => (key.into(), value.as_ref().map(Borrowed::from)),
                 (None, None) => break Ok(ControlFlow::Continue(())),
             };
             let flow = match (layers.outdated.check(&key), value) {
-                (Ok(()), Some(value)) => visit(key, value),
-                (Ok(()), None) if self.stored.yields_deleted => visit(key, key.part(&[])),
-                (checked, _) => {
-                    self.skipped += 1;
-                    self.hidden += u64::from(stored.is_some());
-                    checked.map(ControlFlow::Continue)
+                (Ok(()), Some(value)) => {
+                    self.deleted_run.rows = 0;
+                    visit(key, value)
                 }
+                (Ok(()), None) => {
+                    *target = self.deleted_run.add(&key, &layers.empty_ranges, self.sequence, &mut self.seen);
+                    let is_long = self.deleted_run.rows > JUMP_ROWS;
+                    *(if is_long { &mut self.waste.once } else { &mut self.waste.repeated }) += 1;
+                    if self.yields_deleted { visit(key, key.part(&[])) } else { Ok(ControlFlow::Continue(())) }
+                }
+                (Err(error), _) => Err(error),
             };
             if written.is_some() {
                 in_memory.advance();
             }
-            if !matches!(flow, Ok(ControlFlow::Continue(()))) {
+            if target.is_some() || !matches!(flow, Ok(ControlFlow::Continue(()))) {
                 break flow;
             }
         };

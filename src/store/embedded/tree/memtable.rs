@@ -129,12 +129,13 @@ impl Row {
         self.versions.read().unwrap_or_else(PoisonError::into_inner).last.sequence
     }
 
-    /// Returns whether the row must be added to the ordered list again.
-    fn write(&self, version: Version) -> bool {
+    /// Returns whether the row was live, and whether it must be added to the ordered list again.
+    fn write(&self, version: Version) -> (bool, bool) {
         let mut versions = self.versions.write().unwrap_or_else(PoisonError::into_inner);
         let before = mem::replace(&mut versions.last, version);
+        let was_live = before.value.is_some();
         versions.earlier.push(before);
-        !mem::replace(&mut versions.is_listed, true)
+        (was_live, !mem::replace(&mut versions.is_listed, true))
     }
 
     /// Frees the versions that are visible only before `oldest`. Returns the freed bytes.
@@ -178,9 +179,17 @@ impl Memtable {
         self.part(hash).read().unwrap_or_else(PoisonError::into_inner).find(hash, |row| row.key == key).map(read)
     }
 
-    /// Puts or deletes a row. Sequence numbers and positions must never decrease.
-    pub(crate) fn write(&self, key: Bytes, value: Option<Bytes>, sequence: SequenceNumber, position: LogPosition) {
-        if value.is_none() {
+    /// Puts or deletes a row. Sequence numbers and positions must never decrease. Returns the key if the row may have
+    /// become live.
+    pub(crate) fn write(
+        &self,
+        key: Bytes,
+        value: Option<Bytes>,
+        sequence: SequenceNumber,
+        position: LogPosition,
+    ) -> Option<Bytes> {
+        let is_put = value.is_some();
+        if !is_put {
             self.deletes.fetch_add(1, Ordering::Relaxed);
         }
 
@@ -189,20 +198,25 @@ impl Memtable {
         let hash = self.hasher.hash_one(&key[..]);
         match self.with_row(hash, &key, Arc::clone) {
             Some(row) => {
-                if row.write(version) {
+                let (was_live, was_unlisted) = row.write(version);
+                if was_unlisted {
                     self.in_order.insert(row.key.clone(), row.clone());
                 }
                 self.grow(version_bytes);
                 self.written_over().push_back((sequence, row));
+                // A bulk may have deleted the row since its last version.
+                (is_put && (!was_live || self.bulk_count() > 0)).then_some(key)
             }
             None => {
                 self.grow(ROW_OVERHEAD_BYTES + key.len() + version_bytes);
                 let versions = RwLock::new(Versions { last: version, earlier: Vec::new(), is_listed: true });
                 self.pinned_bytes.store(self.pinned_bytes() + pinned_bytes(key.len()), Ordering::Relaxed);
                 let row = Arc::new(Row { key: key.clone(), versions });
+                let put_key = is_put.then(|| key.clone());
                 self.in_order.insert(key, row.clone());
                 let mut part = self.part(hash).write().unwrap_or_else(PoisonError::into_inner);
                 part.insert_unique(hash, row, |row| self.hasher.hash_one(&row.key[..]));
+                put_key
             }
         }
     }

@@ -14,6 +14,7 @@ use lsm_tree::{AbstractTree, Table};
 
 use super::damage::{is_bad_file, is_damage, tables_error};
 use super::merge_control::{Current, Priority};
+use super::sizing::TABLE_BYTES_MAX;
 use super::table_files::verify_file;
 use super::table_set::{Run, TableSet};
 use super::tables::{ALL_OLD_VERSIONS, LEVEL_RUNS_MAX, Tables};
@@ -22,12 +23,6 @@ use super::writeback::PIECE_BYTES;
 use crate::support::receipt::StoreError;
 use crate::support::sorting::DynSort;
 
-/// The size at which a merge begins a new table, in bytes. The sizes of the levels follow from it, and unit tests reach
-/// several levels with little data.
-const TABLE_SIZE_BYTES: u64 = if cfg!(test) { 64 * 1024 } else { 64 * 1024 * 1024 };
-/// The table size while the indexes are oversized. A compressed block with the longest key takes at least 100 bytes, so
-/// the index of such a table stays below about 40 MiB.
-const SMALL_TABLE_BYTES: u64 = TABLE_SIZE_BYTES / 128;
 /// The number of new runs at which they are merged. Older tables are written again in the same merge. So with a larger
 /// number, merges write less, but a look-up reads the filter of each run.
 pub(crate) const NEW_RUNS_MERGED: usize = 12;
@@ -35,8 +30,11 @@ pub(crate) const NEW_RUNS_MERGED: usize = 12;
 /// this case, a merge by levels would write more.
 const SINGLE_RUN_TIMES: u64 = 4;
 const LAST_LEVEL: u8 = 6;
+/// Each level may be this many times as large as the one before. A larger factor needs fewer levels, but each level then
+/// rewrites its rows more often.
+const LEVEL_TIMES: f32 = 5.0;
 /// Above a quarantine, each level may be this many times as large as the one before.
-const LEVEL_TIMES: u64 = 10;
+const QUARANTINE_LEVEL_TIMES: u64 = 10;
 
 /// Whether a merge that has failed has left the tables as they were, so that the store can go on without it.
 pub(crate) fn is_harmless(error: &StoreError) -> bool {
@@ -86,13 +84,7 @@ impl Tables {
         if least_bytes >= PIECE_BYTES as u64 {
             self.space().admit_compaction(least_bytes)?;
         }
-        // The crate needs several times the memory of a table's index to write it. Long keys can compress so well that all of
-        // them would fit into one table of the usual size.
-        let table_bytes = match self.has_oversized_indexes.load(Ordering::Relaxed) {
-            true => SMALL_TABLE_BYTES,
-            false => TABLE_SIZE_BYTES,
-        };
-        self.tree.major_compact(table_bytes, ALL_OLD_VERSIONS)
+        self.tree().major_compact(self.sizing.table_bytes(set), ALL_OLD_VERSIONS)
     }
 
     fn run_merge(
@@ -101,7 +93,9 @@ impl Tables {
         merge: impl FnOnce(&TableSet) -> lsm_tree::Result<()>,
     ) -> Result<bool, StoreError> {
         *self.control.current() = Current { priority, reached: Vec::new() };
-        let (version, first_id) = (self.tree.current_version().id(), self.next_id());
+        self.set_block_size(self.sizing.block_bytes(&self.current()));
+        let _owners = self.owners.know(self.tree());
+        let (version, first_id) = (self.tree().current_version().id(), self.next_id());
         let merged = self.space().compacting(|| self.write_files(|| merge(&self.current())));
         self.control.syncs.set_paused(false);
         if let Err(error) = merged? {
@@ -118,13 +112,15 @@ impl Tables {
         let merged = after.runs.iter().filter(|run| run.level > 0).flat_map(|run| &run.tables);
         let merged_bytes = merged.filter(|table| table.id() >= first_id).map(|table| table.metadata.file_size).sum();
         self.merged_bytes.fetch_add(merged_bytes, Ordering::Relaxed);
-        Ok(self.tree.current_version().id() != version)
+        Ok(self.tree().current_version().id() != version)
     }
 
     fn merge_by_size(&self, set: &TableSet) -> lsm_tree::Result<()> {
         let (new_runs, new_bytes) = (set.new_runs(), set.level_bytes(0));
-        if self.has_oversized_indexes.load(Ordering::Relaxed) {
-            return if new_runs >= NEW_RUNS_MERGED { self.merge_into_one_run(set) } else { Ok(()) };
+        if self.sizing.needs_rewrite(set) && self.space().admit_compaction(set.size_bytes()).is_ok() {
+            self.merge_into_one_run(set)?;
+            self.sizing.is_rewritten.store(true, Ordering::Relaxed);
+            return Ok(());
         }
         if new_runs >= NEW_RUNS_MERGED && set.size_bytes() - new_bytes <= SINGLE_RUN_TIMES * new_bytes {
             return self.merge_into_one_run(set);
@@ -133,19 +129,30 @@ impl Tables {
         // tables.
         let new_tables = set.level(0).map(|run| run.tables.len()).sum::<usize>().max(1);
         let first_level_tables = (new_tables * NEW_RUNS_MERGED).div_ceil(new_runs.max(1)).min(usize::from(u8::MAX));
-        let levels =
-            Leveled::default().with_table_target_size(TABLE_SIZE_BYTES).with_l0_threshold(first_level_tables as u8);
-        self.tree.compact(Arc::new(levels), ALL_OLD_VERSIONS)
+        let levels = Leveled::default().with_l0_threshold(first_level_tables as u8);
+        let levels = levels.with_level_ratio_policy(vec![LEVEL_TIMES]);
+        let tree = self.tree();
+        let version = tree.current_version().id();
+        let mut table_bytes = self.sizing.table_bytes(set);
+        // The crate does nothing if the fullest level has no table that overlaps fewer than 50 table sizes in the next
+        // one. A larger size widens that limit, and makes the level less full, so that the new runs get their turn.
+        loop {
+            tree.compact(Arc::new(levels.clone().with_table_target_size(table_bytes)), ALL_OLD_VERSIONS)?;
+            if new_runs < NEW_RUNS_MERGED || tree.current_version().id() != version || table_bytes > set.size_bytes() {
+                return Ok(());
+            }
+            table_bytes *= 2;
+        }
     }
 
     /// Merges a level that is full into the next one. `Leveled` cannot be kept out of the last level.
     fn merge_above_quarantine(&self, set: &TableSet) -> lsm_tree::Result<()> {
         let is_full = |&level: &u8| match level {
             0 => set.new_runs() >= NEW_RUNS_MERGED,
-            _ => set.level_bytes(level) > TABLE_SIZE_BYTES * LEVEL_TIMES.pow(level.into()),
+            _ => set.level_bytes(level) > TABLE_BYTES_MAX * QUARANTINE_LEVEL_TIMES.pow(level.into()),
         };
         let Some(level) = (0..LAST_LEVEL - 1).rev().find(is_full) else { return Ok(()) };
-        self.tree.compact(Arc::new(PullDown(level, level + 1)), ALL_OLD_VERSIONS)
+        self.tree().compact(Arc::new(PullDown(level, level + 1)), ALL_OLD_VERSIONS)
     }
 
     /// Moves all tables to the last level. Returns false if that is not possible.
@@ -158,7 +165,7 @@ impl Tables {
         let mut is_moved = false;
         // Moved tables come in front of those that are there. So the oldest go first.
         for level in (0..LAST_LEVEL).rev().filter(|&level| set.level(level.into()).next().is_some()) {
-            let move_down = |_: &TableSet| self.tree.compact(Arc::new(MoveDown(level, LAST_LEVEL)), ALL_OLD_VERSIONS);
+            let move_down = |_: &TableSet| self.tree().compact(Arc::new(MoveDown(level, LAST_LEVEL)), ALL_OLD_VERSIONS);
             if !self.run_merge(Priority::Needed, move_down)? {
                 break;
             }

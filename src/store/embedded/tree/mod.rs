@@ -12,6 +12,7 @@ mod cursors;
 mod damage;
 mod deletion;
 mod disk_waits;
+pub(crate) mod empty_ranges;
 pub(crate) mod file_fault;
 pub(crate) mod garbage;
 pub(crate) mod ingest;
@@ -27,6 +28,7 @@ pub(crate) mod pieces;
 mod recent;
 mod resting;
 pub(crate) mod salvage;
+pub(crate) mod sizing;
 pub(crate) mod table_files;
 pub(crate) mod table_list;
 pub(crate) mod table_set;
@@ -51,6 +53,7 @@ use crossbeam_utils::CachePadded;
 use self::changes::Changes;
 use self::counts::{Counters, RowCounts};
 use self::disk_waits::DiskWaits;
+use self::empty_ranges::EmptyRanges;
 use self::garbage::{DELETE_MARK_BYTES, Garbage, deleted_sizes};
 use self::layers::{Layers, TreeView, write_rows};
 use self::memtable::{Memtable, SequenceNumber};
@@ -71,6 +74,7 @@ struct Inner {
     recent_size_bytes_max: usize,
     counters: Arc<Counters>,
     garbage: Arc<Garbage>,
+    empty_ranges: Arc<EmptyRanges>,
     /// The rows. Every request writes to the memory of this field and of the next one, so they have cache lines of
     /// their own.
     layers: CachePadded<RwLock<Generations>>,
@@ -127,6 +131,7 @@ impl Tree {
             recent_size_bytes_max,
             counters: layers.counters.clone(),
             garbage: layers.garbage.clone(),
+            empty_ranges: layers.empty_ranges.clone(),
             layers: CachePadded::new(RwLock::new(Generations { current: Arc::new(layers), earlier: Vec::new() })),
             visible: CachePadded::default(),
             frozen_bytes: AtomicUsize::new(0),
@@ -213,7 +218,9 @@ impl Tree {
     /// Makes all reads of a row fail with an error, for as long as the tree is open.
     pub(crate) fn mark_outdated(&self, row: Bytes, damage: StoreError) {
         if self.layers().outdated.check(&row).is_ok() {
-            self.begin_generation(|layers| Arc::make_mut(&mut layers.outdated).insert(row, damage));
+            self.begin_generation(|layers| Arc::make_mut(&mut layers.outdated).insert(row.clone(), damage));
+            // A scan must not jump over the error.
+            self.0.empty_ranges.note_put(row, self.last_sequence());
         }
     }
 
@@ -269,7 +276,7 @@ impl Tree {
         position: LogPosition,
     ) -> SequenceNumber {
         let sequence = SequenceNumber(self.0.visible.load(Ordering::Relaxed) + 1);
-        write_rows(active, &self.0.counters, changes.into(), sequence, position);
+        write_rows(active, &self.0.counters, &self.0.empty_ranges, changes.into(), sequence, position);
         self.0.visible.store(sequence.0, Ordering::Release);
         if sequence.0.is_multiple_of(WRITES_PER_GENERATION) {
             let oldest = self.begin_generation(|_| {});
@@ -331,12 +338,13 @@ impl Tree {
         });
         self.0.tables.flush(rows)?;
         self.0.garbage.add(deleted_bytes);
+        let index_bytes = self.stored().pinned_index_bytes() as usize;
         let mut gone = Vec::new();
         self.publish(|layers| {
             layers.frozen = None;
-            // What readers still hold is taken from the recent memtables, and not from writers.
-            let held_bytes = self.0.held_bytes.load(Ordering::Relaxed);
-            let (recent, oldest) = layers.recent.with(frozen, self.0.recent_size_bytes_max.saturating_sub(held_bytes));
+            // The table indexes, and the memtables that readers still hold, take their memory from the recent memtables.
+            let taken_bytes = self.0.held_bytes.load(Ordering::Relaxed) + index_bytes;
+            let (recent, oldest) = layers.recent.with(frozen, self.0.recent_size_bytes_max.saturating_sub(taken_bytes));
             layers.recent = Arc::new(recent);
             gone = oldest;
         });
@@ -409,6 +417,11 @@ impl Tree {
         self.replaced().tables.extend(before);
     }
 
+    #[cfg(test)]
+    pub(crate) fn empty_ranges(&self) -> &EmptyRanges {
+        &self.0.empty_ranges
+    }
+
     /// The layouts that the tables have had since the last call.
     #[cfg(test)]
     pub(crate) fn take_layouts(&self) -> Vec<tables::Layout> {
@@ -427,11 +440,12 @@ impl Tree {
         more
     }
 
-    /// Writes rows directly to the tables. They are durable when this returns.
+    /// Writes rows directly to the tables. They are durable when this returns. No scan may be running.
     ///
     /// # Errors
     /// When they may not be durable.
     pub(crate) fn put_in_tables(&self, rows: BTreeMap<Bytes, Bytes>) -> Result<(), StoreError> {
+        rows.keys().for_each(|key| self.0.empty_ranges.note_put(key.clone(), self.last_sequence()));
         self.0.tables.flush(rows.into_iter().map(|(key, value)| (key, Some(value))))?;
         self.show_tables();
         Ok(())

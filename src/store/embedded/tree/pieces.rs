@@ -171,9 +171,9 @@ impl Owners {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = tables;
     }
 
-    pub(super) fn know(self, tables: AnyTree) -> KnownOwners {
+    pub(super) fn know(&self, tables: AnyTree) -> KnownOwners {
         self.replace(Some(tables));
-        KnownOwners(self)
+        KnownOwners(self.clone())
     }
 
     pub(super) fn collector(&self) -> Collector {

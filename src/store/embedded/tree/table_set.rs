@@ -7,6 +7,8 @@ use bytes::Bytes;
 use lsm_tree::table::filter::standard_bloom::Builder as Filter;
 use lsm_tree::{InternalValue, Slice, Table};
 
+use super::changes::ChangedRow;
+use super::counts::note_visit;
 use super::damage::DamagedTables;
 use super::disk_waits::DiskWaits;
 use super::pieces::{self, Head};
@@ -156,14 +158,7 @@ impl TableSet {
                 sources.push(Source::new(tables.to_vec(), range));
             }
         }
-        TableRows {
-            sources,
-            is_begun: false,
-            damaged: self.damaged.clone(),
-            delete_marks: 0,
-            old_versions: 0,
-            yields_deleted: false,
-        }
+        TableRows { sources, is_begun: false, damaged: self.damaged.clone(), old_versions: 0 }
     }
 }
 
@@ -172,12 +167,8 @@ pub(crate) struct TableRows {
     sources: Vec<Source>,
     is_begun: bool,
     damaged: Arc<DamagedTables>,
-    /// The number of deleted rows that were stepped over.
-    pub(super) delete_marks: u64,
-    /// The number of replaced versions that were stepped over.
+    /// The number of replaced versions of live rows that were stepped over.
     pub(super) old_versions: u64,
-    /// Whether deleted rows are returned, with empty values. No stored value is empty.
-    pub(super) yields_deleted: bool,
 }
 
 type Versions = Box<dyn Iterator<Item = lsm_tree::Result<InternalValue>> + Send>;
@@ -211,6 +202,7 @@ impl Source {
 
     /// Reads the next row, or finds a gap.
     fn advance(&mut self, damaged: &DamagedTables) {
+        note_visit();
         self.next = None;
         while let Some(table) = self.tables.last() {
             match self.versions.get_or_insert_with(|| Box::new(table.range(self.range.clone()))).next() {
@@ -227,6 +219,15 @@ impl Source {
         }
     }
 
+    /// Searches the tables again, from `key` on.
+    fn seek(&mut self, key: &[u8], damaged: &DamagedTables) {
+        self.range.0 = Bound::Included(key.into());
+        self.versions = None;
+        self.gap = None;
+        while self.tables.pop_if(|table| **table.metadata.key_range.max() < *key).is_some() {}
+        self.advance(damaged);
+    }
+
     fn skip_while(&mut self, damaged: &DamagedTables, is_skipped: impl Fn(&Slice) -> bool) {
         while self.next.as_ref().is_some_and(|next| is_skipped(&next.key.user_key)) {
             self.advance(damaged);
@@ -240,39 +241,56 @@ impl TableRows {
     /// # Errors
     /// When rows cannot be read. The next call goes on behind them, and never returns older versions in their place.
     pub(crate) fn next(&mut self) -> Result<Option<(Bytes, Bytes)>, StoreError> {
+        while let Some((key, value)) = self.next_with_deleted()? {
+            if let Some(value) = value {
+                return Ok(Some((key, value)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Does the same, but also returns deleted rows.
+    pub(super) fn next_with_deleted(&mut self) -> Result<Option<ChangedRow>, StoreError> {
         if !self.is_begun {
             self.is_begun = true;
             self.sources.iter_mut().for_each(|source| source.advance(&self.damaged));
         }
-        loop {
-            // Most rows of one object are in one run, and there is nothing to merge.
-            if let [only] = &mut self.sources[..]
-                && let Some(version) = only.next.take_if(|version| !version.is_tombstone())
-            {
-                only.advance(&self.damaged);
-                only.skip_while(&self.damaged, |key| *key == version.key.user_key);
-                return Ok(Some((version.key.user_key.into(), version.value.into())));
+        let row = |version: InternalValue| {
+            let value = (!version.is_tombstone()).then(|| version.value.into());
+            (version.key.user_key.into(), value)
+        };
+        // Most rows of one object are in one run, and there is nothing to merge.
+        if let [only] = &mut self.sources[..]
+            && let Some(version) = only.next.take()
+        {
+            only.advance(&self.damaged);
+            only.skip_while(&self.damaged, |key| *key == version.key.user_key);
+            return Ok(Some(row(version)));
+        }
+        if self.sources.iter().any(|source| source.gap.is_some()) {
+            self.pass_gaps()?;
+        }
+        // There are few runs. So it is faster to compare all of them than to keep them sorted.
+        let nexts = self.sources.iter().enumerate().filter_map(|(at, source)| Some((at, &source.next.as_ref()?.key)));
+        let Some((first, _)) = nexts.min_by(|(_, a), (_, b)| a.cmp(b)) else { return Ok(None) };
+        let Some(version) = self.sources[first].next.take() else { return Ok(None) };
+        self.sources[first].advance(&self.damaged);
+        // Other runs may have older versions of the same row.
+        for source in &mut self.sources {
+            while source.next.as_ref().is_some_and(|next| next.key.user_key == version.key.user_key) {
+                source.advance(&self.damaged);
+                self.old_versions += u64::from(!version.is_tombstone());
             }
-            if self.sources.iter().any(|source| source.gap.is_some()) {
-                self.pass_gaps()?;
+        }
+        Ok(Some(row(version)))
+    }
+
+    /// Continues at `key`, which must be after all rows that were returned.
+    pub(super) fn jump_to(&mut self, key: &[u8]) {
+        for source in &mut self.sources {
+            if source.gap.is_some() || source.next.as_ref().is_some_and(|next| *next.key.user_key < *key) {
+                source.seek(key, &self.damaged);
             }
-            // There are few runs. So it is faster to compare all of them than to keep them sorted.
-            let nexts =
-                self.sources.iter().enumerate().filter_map(|(at, source)| Some((at, &source.next.as_ref()?.key)));
-            let Some((first, _)) = nexts.min_by(|(_, a), (_, b)| a.cmp(b)) else { return Ok(None) };
-            let Some(version) = self.sources[first].next.take() else { return Ok(None) };
-            self.sources[first].advance(&self.damaged);
-            // Other runs may have older versions of the same row.
-            for source in &mut self.sources {
-                while source.next.as_ref().is_some_and(|next| next.key.user_key == version.key.user_key) {
-                    source.advance(&self.damaged);
-                    self.old_versions += 1;
-                }
-            }
-            if !version.is_tombstone() || self.yields_deleted {
-                return Ok(Some((version.key.user_key.into(), version.value.into())));
-            }
-            self.delete_marks += 1;
         }
     }
 

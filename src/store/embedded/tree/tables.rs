@@ -9,7 +9,7 @@
 use std::collections::HashSet;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
@@ -28,7 +28,8 @@ use super::deletion;
 use super::disk_waits::DiskWaits;
 use super::garbage::Garbage;
 use super::merge_control::{MergeControl, MergeFilters};
-use super::pieces::{KnownOwners, Owners};
+use super::pieces::Owners;
+use super::sizing::Sizing;
 use super::table_list::{FILES_DIR, TableList};
 use super::table_set::{Run, TableSet};
 use super::unfinished::Unfinished;
@@ -56,8 +57,9 @@ pub(super) const ALL_OLD_VERSIONS: u64 = u64::MAX >> 1;
 
 /// The tables of a directory. One thread at a time flushes to them, and one merges.
 pub(crate) struct Tables {
-    pub(super) tree: AnyTree,
-    _owners: KnownOwners,
+    /// The lock is held only to clone the tree, and to change its block size.
+    tree: Mutex<AnyTree>,
+    pub(super) owners: Owners,
     dir: PathBuf,
     cache: Arc<Cache>,
     /// The number of the last flush. If a row has two versions, the one with the higher number is valid.
@@ -69,8 +71,7 @@ pub(crate) struct Tables {
     disk_waits: Arc<DiskWaits>,
     flushed_bytes: AtomicU64,
     pub(super) merged_bytes: AtomicU64,
-    /// Whether [long keys](crate::store::embedded::long_keys) have taken the indexes far beyond their memory.
-    pub(crate) has_oversized_indexes: AtomicBool,
+    pub(crate) sizing: Sizing,
 }
 
 /// The state of the tables, and the work on them since they were opened.
@@ -139,8 +140,8 @@ impl Tables {
         let last_written = Mutex::new(tree.get_highest_persisted_seqno().unwrap_or_default());
         Verified::write(dir, tree.current_version().iter_tables());
         Ok(Self {
-            _owners: owners.know(tree.clone()),
-            tree,
+            tree: Mutex::new(tree),
+            owners,
             dir: dir.to_owned(),
             cache,
             last_written,
@@ -151,8 +152,27 @@ impl Tables {
             disk_waits: Arc::default(),
             flushed_bytes: AtomicU64::new(0),
             merged_bytes: AtomicU64::new(0),
-            has_oversized_indexes: AtomicBool::new(false),
+            sizing: Sizing::default(),
         })
+    }
+
+    pub(crate) fn tree(&self) -> AnyTree {
+        self.tree.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Sets the block size of later merges. The crate has no call for this, and its configuration can be changed only
+    /// while nobody else uses the tree. Otherwise the size stays until the next call.
+    pub(super) fn set_block_size(&self, size_bytes: u32) {
+        let policy = BlockSizePolicy::new([BLOCK_SIZE_BYTES, size_bytes]);
+        if self.tree().tree_config().data_block_size_policy.last() == policy.last() {
+            return;
+        }
+        let _no_flush = self.last_written.lock().unwrap_or_else(PoisonError::into_inner);
+        if let AnyTree::Standard(tree) = &mut *self.tree.lock().unwrap_or_else(PoisonError::into_inner)
+            && let Some(config) = Arc::get_mut(&mut tree.0).and_then(|inner| Arc::get_mut(&mut inner.config))
+        {
+            config.data_block_size_policy = policy;
+        }
     }
 
     pub(crate) fn disk_waits(&self) -> &DiskWaits {
@@ -165,7 +185,7 @@ impl Tables {
 
     /// The current tables. If they are changing, this may wait for the disk.
     pub(crate) fn current(&self) -> TableSet {
-        let version = self.tree.current_version();
+        let version = self.tree().current_version();
         let mut runs = Vec::new();
         for (level, of_level) in version.iter_levels().enumerate() {
             runs.extend(of_level.iter().map(|run| Run { level, tables: run.iter().cloned().collect() }));
@@ -188,7 +208,7 @@ impl Tables {
 
     fn flush_rows(&self, rows: &mut dyn Iterator<Item = (Bytes, Option<Bytes>)>) -> Result<(), StoreError> {
         let mut last_written = self.last_written.lock().unwrap_or_else(PoisonError::into_inner);
-        if self.tree.l0_run_count() >= LEVEL_RUNS_MAX {
+        if self.tree().l0_run_count() >= LEVEL_RUNS_MAX {
             return Err(StoreError::failed("too many tables are waiting for compaction"));
         }
         *last_written += 1;
@@ -202,9 +222,9 @@ impl Tables {
                     None => InternalValue::new_tombstone(key, number),
                 })
             });
-            let Some((tables, _)) = self.tree.flush_to_tables(versions)? else { return Ok(0) };
+            let Some((tables, _)) = self.tree().flush_to_tables(versions)? else { return Ok(0) };
             writeback.check()?;
-            self.tree.register_tables(&tables, None, None, &[], ALL_OLD_VERSIONS)?;
+            self.tree().register_tables(&tables, None, None, &[], ALL_OLD_VERSIONS)?;
             Ok(tables.iter().map(|table| table.metadata.file_size).sum())
         })?;
         self.flushed_bytes.fetch_add(written.map_err(tables_error)?, Ordering::Relaxed);
@@ -220,25 +240,26 @@ impl Tables {
         rows: impl Iterator<Item = Result<(Bytes, Bytes), StoreError>>,
     ) -> Result<(), StoreError> {
         let mut last_written = self.last_written.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut ingestion = self.tree.ingestion().map_err(tables_error)?;
+        let tree = self.tree();
+        let mut ingestion = tree.ingestion().map_err(tables_error)?;
         for row in rows {
             let (key, value) = row?;
             ingestion.write(key, value).map_err(tables_error)?;
         }
         ingestion.finish().map_err(tables_error)?;
-        *last_written = self.tree.get_highest_persisted_seqno().unwrap_or_default();
+        *last_written = self.tree().get_highest_persisted_seqno().unwrap_or_default();
         Ok(())
     }
 
     /// The number of the next table that is written.
     pub(crate) fn next_id(&self) -> u64 {
-        self.tree.next_table_id()
+        self.tree().next_table_id()
     }
 
     /// Goes on with numbers far beyond `used`, and beyond those in the list. The crate goes on after the highest number
     /// in the list, but a checkpoint may have a table with a higher one that a compaction or a crash has dropped.
     pub(crate) fn skip_ids(&self, used: u64) {
-        if let AnyTree::Standard(tree) = &self.tree {
+        if let AnyTree::Standard(tree) = self.tree() {
             tree.table_id_counter.set(self.next_id().max(used) + SKIPPED_IDS);
         }
     }
@@ -253,7 +274,7 @@ impl Tables {
     ) -> Result<lsm_tree::Result<T>, StoreError> {
         let lock = || self.unfinished.lock().unwrap_or_else(PoisonError::into_inner);
         let mut unfinished = lock();
-        let (before, first_id) = (self.tree.current_version(), self.next_id());
+        let (before, first_id) = (self.tree().current_version(), self.next_id());
         unfinished.begin(first_id, before.iter_tables().map(Table::id));
         // A version keeps the files of its tables.
         let version_before = before.id();
@@ -265,7 +286,7 @@ impl Tables {
             return Err(StoreError::failed(format!("cannot write the list of tables: {error}")));
         }
         let mut unfinished = lock();
-        let version = self.tree.current_version();
+        let version = self.tree().current_version();
         for id in unfinished.end(first_id, self.next_id(), version.iter_tables().map(Table::id)) {
             // Not every number has a file. One that stays is removed at the next start.
             let _ = std::fs::remove_file(self.dir.join(FILES_DIR).join(id.to_string()));
@@ -278,10 +299,10 @@ impl Tables {
 
     fn is_list_on_disk(&self) -> bool {
         loop {
-            let version = self.tree.current_version().id();
+            let version = self.tree().current_version().id();
             let is_on_disk = TableList::read(&self.dir).is_ok_and(|list| list.version == version);
             // The other thread may have changed the list meanwhile.
-            if is_on_disk || self.tree.current_version().id() == version {
+            if is_on_disk || self.tree().current_version().id() == version {
                 return is_on_disk;
             }
         }
@@ -317,7 +338,7 @@ impl Tables {
     }
 
     pub(crate) fn counts(&self, set: &TableSet) -> TableCounts {
-        let metrics = self.tree.metrics();
+        let metrics = self.tree().metrics().clone();
         let tables = || set.tables();
         TableCounts {
             read_bytes: metrics.block_io(),
@@ -348,12 +369,12 @@ impl Tables {
 
     /// A row as the crate's documented look-up finds it.
     pub(crate) fn get_by_crate(&self, key: &[u8]) -> Option<Bytes> {
-        self.tree.get(key, u64::MAX).unwrap().map(|row| self.current().whole(row.into()).unwrap())
+        self.tree().get(key, u64::MAX).unwrap().map(|row| self.current().whole(row.into()).unwrap())
     }
 
     /// All rows as the crate's documented scan finds them.
     pub(crate) fn rows_by_crate(&self) -> Vec<(Bytes, Bytes)> {
-        let rows = self.tree.iter(u64::MAX, None).map(|row| lsm_tree::Guard::into_inner(row).unwrap());
+        let rows = self.tree().iter(u64::MAX, None).map(|row| lsm_tree::Guard::into_inner(row).unwrap());
         let (rows, set) = (rows.filter(|(key, _)| !super::pieces::is_piece(key)), self.current());
         rows.map(|(key, row)| (key.into(), set.whole(row.into()).unwrap())).collect()
     }
@@ -497,7 +518,7 @@ mod tests {
             tables.flush(delete(0..1000).into_iter()).unwrap();
             merge_all(&tables);
         }
-        let rows: u64 = tables.tree.current_version().iter_tables().map(|table| table.metadata.item_count).sum();
+        let rows: u64 = tables.tree().current_version().iter_tables().map(|table| table.metadata.item_count).sum();
         assert!(rows <= 3000, "{rows} rows are left of what was deleted");
     }
 

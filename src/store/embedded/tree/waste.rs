@@ -8,23 +8,25 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Fewer dead rows than this are never worth a cleanup.
-pub(crate) const DEAD_ROWS_MIN: u64 = 32;
+use super::empty_ranges::JUMP_ROWS;
+
+/// A scan that meets no more dead rows than this does not report them.
+pub(crate) const DEAD_ROWS_MIN: u64 = 4 * JUMP_ROWS;
 const COUNTED_OBJECTS_MAX: usize = 64 * 1024;
 const DUE_OBJECTS_MAX: usize = 1024;
 
-/// The dead rows of one object since its last cleanup.
+/// The dead rows that scans have met in one object since its last cleanup.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Waste {
-    /// The tombstones that writes have left.
-    pub(crate) deleted: u64,
-    /// The dead rows that scans have stepped over. A row counts once for each scan.
-    pub(crate) skipped: u64,
+    /// Rows in long runs, which later scans [jump over](super::empty_ranges).
+    pub(crate) once: u64,
+    /// Rows that every scan steps over again. A row counts once for each scan.
+    pub(crate) repeated: u64,
 }
 
 impl Waste {
     pub(crate) fn rows(self) -> u64 {
-        self.deleted + self.skipped
+        self.once + self.repeated
     }
 }
 
@@ -54,8 +56,8 @@ impl WasteByObject {
             counts.retain(|_, (_, due_at)| due_at.is_none());
         }
         let (waste, due_at) = counts.entry(xxh3_64(object)).or_insert((Waste::default(), Some(DEAD_ROWS_MIN)));
-        waste.deleted += more.deleted;
-        waste.skipped += more.skipped;
+        waste.once += more.once;
+        waste.repeated += more.repeated;
         if due.len() < DUE_OBJECTS_MAX && due_at.take_if(|rows| waste.rows() >= *rows).is_some() {
             due.push_back(object.clone());
             self.has_due.store(true, Ordering::Relaxed);
@@ -65,6 +67,10 @@ impl WasteByObject {
 
     pub(crate) fn has_due(&self) -> bool {
         self.has_due.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn due_count(&self) -> usize {
+        self.state().due.len()
     }
 
     /// Takes the next due object. It does not become due again before [`postpone`](Self::postpone) or
