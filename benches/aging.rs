@@ -1,6 +1,7 @@
-//! Measures the server's CPU time for updates and fetches of long-lived maps. It needs Linux.
+//! Measures the server's CPU time for updates and reads of long-lived maps and queues. It needs Linux.
 //!
-//! `cargo bench --bench aging` runs everything; `-- patterns`, `backlog`, `rewrites`, `restarts` or `wide` selects one part.
+//! `cargo bench --bench aging` runs everything; `-- patterns`, `queues`, `backlog`, `rewrites`, `restarts` or `wide`
+//! selects one part.
 //! `OMBAK_UPDATES` sets the age of the old maps (default: 100,000), and `OMBAK_TEST_PROGRAM` selects another server.
 //! `patterns` also runs under `tests/cassandra/with.sh`, and then reports elapsed time.
 
@@ -9,15 +10,21 @@ use std::time::{Duration, Instant};
 use std::{fs, iter, thread};
 
 use ombak::message::generated::map_field::MapFieldType;
+use ombak::message::generated::{RpbIndexReq, RpbPair};
 use ombak::message::{Reply, Request};
 
-use requests::{change_numbers, fetch, field, in_counter, in_map, in_set, map, put, update};
+use requests::{change_numbers, delete, fetch, field, in_counter, in_map, in_set, map, put, update};
+
 use support::{Server, cluster_env, setting};
+use v1::Client;
 
 #[path = "../tests/support/requests.rs"]
 mod requests;
 #[path = "../tests/support/mod.rs"]
 mod support;
+#[allow(dead_code, reason = "the tests use the rest")]
+#[path = "../tests/support/v1.rs"]
+mod v1;
 
 /// Without a sync for each write, the store's own work is a larger part of the time.
 const ENV: &[(&str, &str)] = &[("OMBAK_DURABILITY", "relaxed:1000"), ("OMBAK_LOG", "error")];
@@ -25,27 +32,34 @@ const SAMPLES: u64 = 300;
 
 fn main() {
     let wanted = std::env::args().skip(1).find(|argument| !argument.starts_with('-'));
-    let parts: [(&str, fn()); 5] =
-        [("patterns", patterns), ("backlog", backlog), ("rewrites", rewrites), ("restarts", restarts), ("wide", wide)];
+    let parts: [(&str, fn()); 6] = [
+        ("patterns", patterns),
+        ("queues", queues),
+        ("backlog", backlog),
+        ("rewrites", rewrites),
+        ("restarts", restarts),
+        ("wide", wide),
+    ];
     parts.iter().filter(|(name, _)| wanted.as_deref().is_none_or(|it| it == *name)).for_each(|(_, part)| part());
+}
+
+fn cpu_ns(server: &Server) -> u64 {
+    let threads = fs::read_dir(format!("/proc/{}/task", server.pid())).unwrap();
+    let stats = threads.filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("schedstat")).ok());
+    stats.map(|line| line.split(' ').next().unwrap().parse::<u64>().unwrap()).sum()
 }
 
 /// Sends requests one at a time, and returns the server's CPU time per request, in microseconds.
 fn cost(server: &Server, requests: impl IntoIterator<Item = Request>) -> u64 {
-    let cpu_ns = || -> u64 {
-        let threads = fs::read_dir(format!("/proc/{}/task", server.pid())).unwrap();
-        let stats = threads.filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("schedstat")).ok());
-        stats.map(|line| line.split(' ').next().unwrap().parse::<u64>().unwrap()).sum()
-    };
-    let (mut connection, before, mut count) = (server.connect(), cpu_ns(), 0);
+    let (mut connection, before, mut count) = (server.connect(), cpu_ns(server), 0);
     let began = Instant::now();
     for request in requests {
         let reply = connection.ask(&request);
         assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
         count += 1;
     }
-    let ns = if cluster_env().is_empty() { cpu_ns().saturating_sub(before) } else { began.elapsed().as_nanos() as u64 };
-    ns / 1000 / count
+    let elapsed_ns = began.elapsed().as_nanos() as u64;
+    (if cluster_env().is_empty() { cpu_ns(server).saturating_sub(before) } else { elapsed_ns }) / 1000 / count
 }
 
 fn fetch_cost(server: &Server) -> u64 {
@@ -58,6 +72,12 @@ fn change_set(name: &str, adds: Range<u64>, removes: Range<u64>) -> Request {
 
 fn advance_queue(first: u64, length: u64) -> Request {
     change_set("s", first + length..first + length + 1, first..first + 1)
+}
+
+/// One number, in an order that looks random.
+fn scattered(n: u64) -> Range<u64> {
+    let number = n.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 24;
+    number..number + 1
 }
 
 fn fill(server: &Server, megabytes: usize) {
@@ -82,6 +102,14 @@ fn patterns() {
             map(&[field("m", MapFieldType::Map)], &[in_map("m", &[], &[in_counter(&n.to_string(), 1)])]),
         )
     });
+    age("300 replaced at random", vec![start(1)], |_| {
+        let names: Vec<_> = (0..300).map(|_| fastrand::u64(..).to_string()).collect();
+        let names: Vec<_> = names.iter().map(String::as_str).collect();
+        update("maps", "k", map(&[field("s", MapFieldType::Set)], &[in_set("s", &names, &[])]))
+    });
+    age("random window of 2,000", (0..2000).map(|n| change_set("s", scattered(n), 0..0)).collect(), |n| {
+        change_set("s", scattered(n + 2000), scattered(n))
+    });
     age("growing and shrinking", vec![change_set("pad", 0..10, 0..0)], |n| match n % 100 {
         ..50 => change_set("s", 4 * n..4 * n + 4, 0..0),
         _ => change_set("s", 0..0, 4 * (n - 50)..4 * (n - 49)),
@@ -96,6 +124,78 @@ fn age(pattern: &str, setup: Vec<Request>, nth_update: fn(u64) -> Request) {
         (cost(&server, (updates.end..updates.end + SAMPLES).map(nth_update)), fetch_cost(&server))
     });
     println!("{pattern:<24} {young:?} {old:?}");
+}
+
+/// A consumer reads the first page of a queue after each update, beside 20 MB of other data.
+fn queues() {
+    println!(
+        "µs to read the first page: after 100 updates, and when old; then the bytes that were compacted meanwhile"
+    );
+    let name = |n: u64| format!("{n:08}");
+    let job = |n: u64, state: &'static str| {
+        let Request::Put(mut put) = put("default", "b", &name(n), "v") else { panic!() };
+        let entry = RpbPair { key: Some("state_bin".into()), value: Some(state.into()) };
+        put.content.as_mut().unwrap().indexes.push(entry);
+        Request::Put(put)
+    };
+    let over_http = |path: &'static str| {
+        move |server: &Server| {
+            let mut client = Client::of(server);
+            move || assert_eq!(client.text("GET", path, "").0, 200)
+        }
+    };
+    let members = over_http("/v1/types/maps/buckets/b/keys/k/members?field=s_set&limit=100");
+    let backlog = (0..30).map(|part| change_set("s", 1_000_000 + 10_000 * part..1_010_000 + 10_000 * part, 0..0));
+    drain("members", backlog, |n| vec![change_set("s", 0..0, 1_000_000 + n..1_000_001 + n)], members);
+
+    let keys = over_http("/v1/types/default/buckets/b/keys?limit=10");
+    for (queue, order) in [("keys", (|n| n) as fn(u64) -> u64), ("random keys", |n| scattered(n).start)] {
+        let add = |n| put("default", "b", &name(order(n)), "v");
+        drain(queue, (0..10).map(add), |n| vec![add(n + 10), delete("default", &name(order(n)))], keys);
+    }
+
+    let ready = Request::Index(Box::new(RpbIndexReq {
+        bucket: Some("b".into()),
+        index: Some("state_bin".into()),
+        qtype: Some(0),
+        key: Some("ready".into()),
+        max_results: Some(10),
+        ..RpbIndexReq::default()
+    }));
+    let query = |server: &Server| {
+        let (mut connection, ready) = (server.connect(), ready.clone());
+        move || assert!(matches!(connection.ask(&ready), Reply::Index(found) if found.keys.len() == 10))
+    };
+    let jobs = (0..20_000).map(|n| job(n, "ready"));
+    drain("index entries", jobs, |n| vec![job(n + 20_000, "ready"), job(n, "done")], query);
+}
+
+fn drain<R: FnMut()>(
+    queue: &str,
+    setup: impl Iterator<Item = Request>,
+    nth_update: impl Fn(u64) -> Vec<Request>,
+    reader: impl Fn(&Server) -> R,
+) {
+    let server = Server::start_with(&[ENV, &[("OMBAK_DELETE_MODE", "immediate")]].concat());
+    fill(&server, 20);
+    cost(&server, setup);
+    server.printed(&["compact"]);
+    let merged_bytes = server.metric("ombak_store_merged_bytes_total");
+    let mut connection = server.connect();
+    let mut read = reader(&server);
+    let last = setting("OMBAK_UPDATES", 100_000);
+    let mut costs_ns = [0; 2];
+    for n in 0..last + SAMPLES {
+        nth_update(n).iter().for_each(|request| assert!(!matches!(connection.ask(request), Reply::Error(_))));
+        let age = [100, last].iter().position(|first| (*first..first + SAMPLES).contains(&n));
+        let before = age.map(|_| cpu_ns(&server));
+        read();
+        if let Some((age, before)) = age.zip(before) {
+            costs_ns[age] += cpu_ns(&server).saturating_sub(before);
+        }
+    }
+    let [young, old] = costs_ns.map(|ns| ns / 1000 / SAMPLES);
+    println!("{queue:<24} {young} {old} {}", server.metric("ombak_store_merged_bytes_total") - merged_bytes);
 }
 
 fn backlog() {

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# compare.sh [OPTION...] [CASE...] : compares Ombak with Valkey, or with another Ombak, on this machine.
+# compare.sh [OPTION...] [CASE...] : compares Ombak with Valkey, PostgreSQL or another Ombak on this machine.
 # Both servers sync every write, start empty on the same disk, and get their load from benches/load. They take turns, and
 # each round gives one ratio. Each row of the result has the minimum, median and maximum of all rounds.
 #   -n ROUNDS    default: 5
@@ -8,30 +8,35 @@
 #   -K KEYS      a different number for the second server. Each turn then waits until both servers are idle
 #   -d DIR       a directory on the disk to use (default: target). On a tmpfs, such as /dev/shm, syncs cost almost nothing
 #   -p PROGRAM   another Ombak binary, which replaces Valkey
+#   -P           PostgreSQL replaces Valkey, for the cases map-1, map-8, map-16 and map-64. It gets its load from pgbench,
+#                and as much memory as Ombak's store. Each server is suspended during the other's turns
 #   -c           also counts system calls and context switches, which slows both servers. It needs perf, and usually root
 #   -l           lists the cases. CASE is a name, or a pattern such as 'counter-*' (default: all)
-# OMBAK names the program; by default, the script builds target/release/ombak. It needs Linux, and valkey-server or
-# redis-server on the PATH.
+# OMBAK names the program; by default, the script builds target/release/ombak. It needs Linux, and the programs of
+# PostgreSQL, Valkey or Redis on the PATH.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 # shellcheck source=tests/support/server.sh
 . "$root/tests/support/server.sh"
 # shellcheck source=benches/measure.sh
 . "$root/benches/measure.sh"
+# shellcheck source=benches/postgres.sh
+. "$root/benches/postgres.sh"
 usage() { sed -n '2,/^set/s/^# //p' "$0"; exit "$1"; }
 
 # A throughput case is named WORKLOAD-CONNECTIONS. `hset` compares a map update with a single HSET.
-all_cases=({map,hset,fetch-map,counter,put}-64{,-pipelined} {get,ping}-64 {map,counter,put}-256 latency-{map,fetch-map}
+all_cases=({map,hset,fetch-map,counter,put}-64{,-pipelined} {get,ping}-64 {map,counter,put}-256 map-{1,8,16} latency-{map,fetch-map}
     p99-over-fsync writes-per-fsync)
-rounds=5 seconds=3 own_keys=10000 other_keys='' dir=$root/target other='' events=''
-while getopts n:s:k:K:d:p:clh option; do
+rounds=5 seconds=3 own_keys=10000 other_keys='' dir=$root/target other='' events='' rival=valkey
+while getopts n:s:k:K:d:p:Pclh option; do
     case $option in
         n) rounds=$OPTARG ;;
         s) seconds=$OPTARG ;;
         k) own_keys=$OPTARG ;;
         K) other_keys=$OPTARG ;;
         d) dir=$OPTARG ;;
-        p) other=$OPTARG ;;
+        p) other=$OPTARG rival=other ;;
+        P) rival=postgres ;;
         c) need_tools perf; events=raw_syscalls:sys_enter,syscalls:sys_enter_epoll_wait,syscalls:sys_enter_futex,context-switches ;;
         l) printf '%s\n' "${all_cases[@]}"; exit ;;
         h) usage 0 ;;
@@ -39,6 +44,7 @@ while getopts n:s:k:K:d:p:clh option; do
     esac
 done
 shift $((OPTIND - 1))
+[ "$rival" != postgres ] || all_cases=(map-{1,8,16,64})
 cases=()
 for pattern in "${@:-*}"; do
     count=${#cases[@]}
@@ -49,9 +55,9 @@ for pattern in "${@:-*}"; do
     [ ${#cases[@]} -gt "$count" ] || { echo "compare.sh: no case matches $pattern" >&2; exit 2; }
 done
 
-rival=other
-if [ -z "$other" ]; then
-    rival=valkey
+if [ "$rival" = postgres ]; then
+    need_tools initdb pgbench
+elif [ "$rival" = valkey ]; then
     if ! command -v valkey-server >/dev/null && command -v redis-server >/dev/null; then rival=redis; fi
     need_tools "$rival-server"
 fi
@@ -62,7 +68,7 @@ need_program
 mkdir -p "$dir"
 work=$(mktemp -d "$dir/compare.XXXXXX")
 declare -A pid port protocol keys=([ombak]=$own_keys [$rival]=${other_keys:-$own_keys})
-trap 'kill_server; for SERVER_PID in "${pid[@]}"; do kill_server; done; rm -rf "$work"' EXIT
+trap 'kill_server; stop_postgres; for SERVER_PID in "${pid[@]}"; do kill_server; done; rm -rf "$work"' EXIT
 
 start_ombak() { # server program
     OMBAK=$2 start_server "$work/$1"
@@ -112,6 +118,19 @@ throughput() { # workload connections pipeline
     record "ombak / $rival" "$(ratio "${rates[ombak]}" "${rates[$rival]}")"
 }
 
+# A suspended server cannot do its background work during the other's turn.
+against_postgres() { # connections
+    local -A rates
+    for server in "${order[@]}"; do
+        signal_server "$server" CONT
+        if [ "$server" = postgres ]; then load_postgres "$1" "$seconds"; else load ombak map "$1" closed 1 "$seconds"; fi
+        signal_server "$server" STOP
+        rates[$server]=$rate
+        record "$server, requests/s" "$rate"
+    done
+    record 'ombak / postgres' "$(ratio "${rates[ombak]}" "${rates[postgres]}")"
+}
+
 # Both servers get half of the slower server's maximum rate.
 latency() { # workload
     local paced=1000000000
@@ -155,18 +174,25 @@ writes_per_fsync() {
 }
 
 start_ombak ombak "$OMBAK"
-if [ -n "$other" ]; then start_ombak other "$other"; else start_valkey; fi
+case $rival in
+    other) start_ombak other "$other" ;;
+    postgres) start_postgres "$(status_counter "$work/ombak/data" 'bytes of memory that the store may take')" ;;
+    *) start_valkey ;;
+esac
 order=(ombak "$rival")
 for server in "${order[@]}"; do
+    [ "$server" != postgres ] || continue
     [[ ! ${cases[*]} =~ map|hset ]] || load "$server" fill-map 64 once 16
     [[ ! ${cases[*]} =~ get|put ]] || load "$server" put 64 once 16
 done
-echo "$("$OMBAK" --version) against $("${other:-$rival-server}" --version | cut -d' ' -f1-3); $(nproc) processors, $(uname -sr)"
+rival_program=$rival-server
+echo "$("$OMBAK" --version) against $("${other:-${rival_program/postgres-server/postgres}}" --version | cut -d' ' -f1-3); $(nproc) processors, $(uname -sr)"
 echo "$rounds rounds of $seconds s on $(df --output=fstype "$work" | tail -1); load average before: $(cut -d' ' -f1-3 /proc/loadavg)"
 echo "an append and its fdatasync take $(sync_time_us p50) us (median)"
 for round in $(seq "$rounds"); do
     for name in "${cases[@]}"; do
         case $name in
+            map-*[0-9]) if [ "$rival" = postgres ]; then against_postgres "${name#map-}"; else throughput map "${name#map-}" 1; fi ;;
             latency-*) latency "${name#latency-}" ;;
             p99-over-fsync) p99_over_fsync ;;
             writes-per-fsync) writes_per_fsync ;;
@@ -189,5 +215,7 @@ awk -F'\t' '!seen[$1]++ { print $1 }' "$work/results" | while read -r row; do
         }'
 done
 for server in ombak "$rival"; do
+    # PostgreSQL has many processes.
+    [ "$server" != postgres ] || continue
     echo "$server: ${keys[$server]} keys, peak memory $(($(memory_bytes "${pid[$server]}" VmHWM) >> 20)) MiB"
 done

@@ -5,7 +5,9 @@
 #   list       puts of 64 KiB, while a client lists all keys again and again
 #   counter    adds 1 to a counter
 #   set        adds members that a large set already has
-# All phases first run with few keys. The ratios compare with these results.
+# The phase `grow` runs only on request, with servers of its own. It fills them with 300 times --memory (default: 32 MiB) of
+# keys and values, once with short keys and once with keys of 200 bytes, and prints the state of the store on the way.
+# All other phases first run with few keys. The ratios compare with these results.
 #   --objects N,...       objects in a data set (default: 1000000,4000000,16000000); sets that do not fit on the disk are left out
 #   --values KIND,...     text compresses to a tenth, half to about a half, and random not at all (default: all three)
 #   --counters N          counters (default: 4000000)             --members N       members of the set (default: 10000000)
@@ -75,7 +77,7 @@ random_percent() { # kind
 }
 for kind in ${values//,/ }; do random_percent "$kind" >/dev/null; done
 for phase in ${phases//,/ }; do
-    [[ $phase =~ ^(put|get|list|counter|set)$ ]] || { echo "large.sh: there is no phase $phase" >&2; exit 2; }
+    [[ $phase =~ ^(put|get|list|counter|set|grow)$ ]] || { echo "large.sh: there is no phase $phase" >&2; exit 2; }
 done
 
 mkdir -p "$dir" ${results:+"$results"}
@@ -169,6 +171,8 @@ wanted() { # phase
     [[ ,$phases, == *,$1,* ]]
 }
 
+# The memory of the program itself, its threads and its connections.
+PROCESS_MIB=64
 key_bytes=16 member_bytes=19 value_bytes=1024 wide_bytes=65536 members_each=100
 object_phases() { # data set, number, percentage of values that is random
     local value=(--value-random-percent "$3")
@@ -193,6 +197,41 @@ counter_phases() { # data set, number
 set_phases() { # data set, number
     phase "$1" load "$2" $((member_bytes * members_each)) bigset --elements "$members_each"
     phase "$1" set "$2" "$member_bytes" bigset
+}
+
+metric() { curl -fsS "http://127.0.0.1:$HTTP_PORT/metrics" | awk -v name="ombak_store_$1" '$1 == name { printf "%.0f\n", $2 }'; }
+
+# A row's key includes its bucket, so a long bucket name has the same effect as long keys.
+grow() { # key bytes, percentage of values that is random
+    local bucket times count=$((memory / ($1 + value_bytes)))
+    bucket=$(printf '%*s' $(($1 - key_bytes + 1)) '' | tr ' ' b)
+    start_server "$work/server"
+    bench put --bucket "$bucket" --keys $((300 * count)) --value-random-percent "$2" --pipeline 16 --each-once >"$work/bench" &
+    lister=$!
+    printf '%8s' times tables MiB written index needed peak
+    echo '  (x memory, count, MiB in tables, x these, then MiB of memory)'
+    for times in 30 100 300; do
+        while kill -0 "$lister" 2>/dev/null && [ "$(metric rows_put_total)" -lt $((times * count)) ]; do sleep 0.5; done
+        [ "$times" != 300 ] || wait "$lister"
+        echo "$times $(metric tables) $(metric tables_bytes) $(metric flushed_bytes_total) $(metric merged_bytes_total)" \
+            "$(metric pinned_bytes) $(metric memory_needed_bytes) $(memory_bytes "$SERVER_PID" VmHWM)" |
+            awk '{ printf "%8d%8d%8.0f%8.1f%8.1f%8.0f%8.0f\n", $1, $2, $3 / 2^20, ($4 + $5) / $3, $6 / 2^20, $7 / 2^20, $8 / 2^20 }'
+    done
+    lister=
+    stop_server
+    rm -rf "$work/server"
+}
+
+growth_verdicts() {
+    awk -v peak_max=$(((memory * 3 / 2 >> 20) + PROCESS_MIB)) '
+        function judge(is_kept, what) { missed += !is_kept; print (is_kept ? "kept   " : "MISSED ") what }
+        $1 == 30 { tables = $2; written = $4 }
+        $1 == 300 {
+            judge($4 <= 2 * written, "the bytes written per stored byte at most double")
+            judge($2 <= 12 * tables, "the number of tables grows linearly")
+            judge($7 <= peak_max, "the peak memory is at most " peak_max " MiB")
+        }
+        END { exit missed > 0 || !tables }'
 }
 
 # Whether the disk has room for a data set, for old rows that are not merged yet, and for the log.
@@ -278,6 +317,18 @@ verdicts() {
 
 echo "$("$OMBAK" --version), $(nproc) processors, $(awk '/MemTotal/ { printf "%.1f GiB", $2 / 1048576 }' /proc/meminfo), $(uname -sr)"
 echo "on $(df --output=source,fstype "$work" | tail -1 | tr -s ' '), store_memory_bytes_max ${memory:-as it is by default}; load before: $(cut -d' ' -f1-3 /proc/loadavg)"
+if wanted grow; then
+    memory=${memory:-$((32 << 20))}
+    use_memory large.sh "$memory"
+    for kind in ${values//,/ }; do
+        for bytes in 16 200; do
+            say "$kind values, keys of $bytes bytes"
+            grow "$bytes" "$(random_percent "$kind")" | tee "$work/growth"
+            growth_verdicts <"$work/growth" || [ -z "$check" ]
+        done
+    done
+    [ "$phases" != grow ] || exit 0
+fi
 [ "$few" = 0 ] || data_sets few- "$few" "$few" "$few"
 data_sets '' "$objects" "$counters" "$members"
 table
