@@ -209,13 +209,13 @@ grow() { # key bytes, percentage of values that is random
     bench put --bucket "$bucket" --keys $((300 * count)) --value-random-percent "$2" --pipeline 16 --each-once >"$work/bench" &
     lister=$!
     printf '%8s' times tables MiB written index needed peak
-    echo '  (x memory, count, MiB in tables, x these, then MiB of memory)'
+    echo '  (x memory, count, MiB in tables, x the data, then MiB of memory)'
     for times in 30 100 300; do
         while kill -0 "$lister" 2>/dev/null && [ "$(metric rows_put_total)" -lt $((times * count)) ]; do sleep 0.5; done
         [ "$times" != 300 ] || wait "$lister"
         echo "$times $(metric tables) $(metric tables_bytes) $(metric flushed_bytes_total) $(metric merged_bytes_total)" \
-            "$(metric pinned_bytes) $(metric memory_needed_bytes) $(memory_bytes "$SERVER_PID" VmHWM)" |
-            awk '{ printf "%8d%8d%8.0f%8.1f%8.1f%8.0f%8.0f\n", $1, $2, $3 / 2^20, ($4 + $5) / $3, $6 / 2^20, $7 / 2^20, $8 / 2^20 }'
+            "$(metric pinned_bytes) $(metric memory_needed_bytes) $(memory_bytes "$SERVER_PID" VmHWM) $((times * memory))" |
+            awk '{ printf "%8d%8d%8.0f%8.1f%8.1f%8.0f%8.0f\n", $1, $2, $3 / 2^20, ($4 + $5) / $9, $6 / 2^20, $7 / 2^20, $8 / 2^20 }'
     done
     lister=
     stop_server
@@ -323,7 +323,8 @@ if wanted grow; then
     for kind in ${values//,/ }; do
         for bytes in 16 200; do
             say "$kind values, keys of $bytes bytes"
-            grow "$bytes" "$(random_percent "$kind")" | tee "$work/growth"
+            grow "$bytes" "$(random_percent "$kind")" >"$work/growth"
+            cat "$work/growth"
             growth_verdicts <"$work/growth" || [ -z "$check" ]
         done
     done

@@ -2,8 +2,8 @@
 //! reaping.
 //!
 //! 1. After each piece of work, a job rests in proportion to the time that the piece took. Its *slack* scales the rest:
-//!    it is 1 if the job can wait, and falls to 0 as clients come closer to waiting for the job. Compactions and
-//!    backups do not rest while the server is [idle](crate::support::activity).
+//!    it is 1 if the job can wait, and falls to 0 as clients come closer to waiting for the job. Compactions,
+//!    backups and the sweep do not rest while the server is [idle](crate::support::activity).
 //! 2. A job that removes data writes itself, so it also holds back while the store is
 //!    [pressed](super::write_budget::WriteBudget::is_pressed).
 //! 3. Removals must keep up with writers. So a job neither rests for its removals nor holds back while it has removed

@@ -16,6 +16,7 @@ use super::tree::memtable::Memtable;
 use super::tree::transient::TransientRows;
 use crate::domain::dot::Time;
 use crate::store::pacing::{HOLD_INTERVAL, RemovalPacer};
+use crate::support::activity;
 use crate::support::receipt::watermark::LogPosition;
 use crate::support::receipt::{FailureKind, StoreError};
 
@@ -179,7 +180,7 @@ impl<'a> Flusher<'a> {
         let written = tree.counts().put;
         match () {
             () if !self.commits.has_room_to_sweep(queue) => Some(HOLD_INTERVAL),
-            () if tree.tables().is_hurried() => None,
+            () if tree.tables().is_hurried() || activity::is_idle() => None,
             () => self.pacer.get_or_insert_with(|| RemovalPacer::begin(written)).wait(budget.is_pressed(), written),
         }
     }
