@@ -7,7 +7,7 @@ as_postgres() { # command...
     if [ "$(id -u)" = 0 ]; then setpriv --reuid=65534 --regid=65534 --clear-groups "$@"; else "$@"; fi
 }
 
-sql() { psql --quiet --no-psqlrc --set ON_ERROR_STOP=1 --host 127.0.0.1 --port "${port[postgres]}" bench bench "$@"; }
+sql() { psql --quiet --no-psqlrc --set ON_ERROR_STOP=1 --host 127.0.0.1 --port "${port[postgres]}" bench bench; }
 
 start_postgres() { # bytes of memory
     local data=$work/postgres
