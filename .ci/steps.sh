@@ -164,6 +164,8 @@ case $1 in
         expect_no_warnings "$work" ;;
     large)
         benches/large.sh --objects 100000 --values text --counters 10000 --members 10000 --seconds 1 --rewrites 0 --few 1000 --few-seconds 1 ;;
+    # A debug build would take hours to write this much.
+    growth) OMBAK='' benches/large.sh --phases grow --values text --check ;;
     bench-scripts)
         benches/stalls.sh steady --rate 500 --seconds 1 --objects 1000
         benches/stalls.sh updates --elements 2000 --updates 1 --seconds 1 --objects 1000
@@ -174,6 +176,8 @@ case $1 in
         benches/compare.sh -p "$OMBAK" -n 1 -s 1 -k 100 put-64 get-64 map-64 fetch-map-64
         install_from_conda valkey-server valkey-server
         benches/compare.sh -n 1 -s 1 -k 100 {map,hset,fetch-map,counter,put,get,ping}-64 latency-map
+        install_from_conda pgbench postgresql
+        benches/compare.sh -P -n 1 -s 1 -k 100 map-8
         TRAINING_KEYS=100 deploy/pgo/train.sh target/training
         ROUNDS=1 KEYS=100 benches/untrained.sh "$OMBAK" "$OMBAK"
         benches/chart.py | cmp - docs/reference/performance.svg

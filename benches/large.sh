@@ -93,6 +93,7 @@ if [ -z "${OMBAK:-}" ]; then
     (cd "$root" && cargo build --locked --release)
     OMBAK=$root/target/release/ombak
 fi
+[[ $phases != *grow* ]] || memory=${memory:-$((32 << 20))}
 use_memory large.sh "$memory"
 kept=${results:-$work}
 columns=(set phase keys requests seconds per_second p50_us p99_us p999_us max_us slowest_second memory_most_bytes memory_end_bytes
@@ -171,8 +172,8 @@ wanted() { # phase
     [[ ,$phases, == *,$1,* ]]
 }
 
-# The memory of the program itself, its threads and its connections.
-PROCESS_MIB=64
+# The memory that docs/operating/memory-and-disk.md allows beyond the store's budget.
+PROCESS_MIB=128
 key_bytes=16 member_bytes=19 value_bytes=1024 wide_bytes=65536 members_each=100
 object_phases() { # data set, number, percentage of values that is random
     local value=(--value-random-percent "$3")
@@ -223,7 +224,7 @@ grow() { # key bytes, percentage of values that is random
 }
 
 growth_verdicts() {
-    awk -v peak_max=$(((memory * 3 / 2 >> 20) + PROCESS_MIB)) '
+    awk -v peak_max=$(((memory >> 20) + PROCESS_MIB)) '
         function judge(is_kept, what) { missed += !is_kept; print (is_kept ? "kept   " : "MISSED ") what }
         $1 == 30 { tables = $2; written = $4 }
         $1 == 300 {
@@ -318,8 +319,6 @@ verdicts() {
 echo "$("$OMBAK" --version), $(nproc) processors, $(awk '/MemTotal/ { printf "%.1f GiB", $2 / 1048576 }' /proc/meminfo), $(uname -sr)"
 echo "on $(df --output=source,fstype "$work" | tail -1 | tr -s ' '), store_memory_bytes_max ${memory:-as it is by default}; load before: $(cut -d' ' -f1-3 /proc/loadavg)"
 if wanted grow; then
-    memory=${memory:-$((32 << 20))}
-    use_memory large.sh "$memory"
     for kind in ${values//,/ }; do
         for bytes in 16 200; do
             say "$kind values, keys of $bytes bytes"

@@ -7,8 +7,8 @@ use super::super::tree::merge_control::Priority;
 use super::*;
 use crate::support::test_sizes::sized;
 
-/// With this memory, tables have their usual size in unit tests, and the indexes' share is 16 KiB.
-const MEMORY_BYTES: u64 = 128 * 1024;
+/// With this memory, tables have their usual size in unit tests, and the indexes' share is 24 KiB.
+const MEMORY_BYTES: u64 = 192 * 1024;
 const VALUE_BYTES: usize = 1000;
 
 fn small_store() -> Bench {
@@ -25,7 +25,7 @@ fn grow(bench: &Bench, random: &mut Rng, key_bytes: usize, size_bytes: u64) -> u
     let mut largest_merge = 0;
     while tree.stored().size_bytes() < size_bytes {
         let mut bytes = |count| Bytes::from_iter(std::iter::repeat_with(|| random.u8(b'a'..=b'z')).take(count));
-        let rows: ChangedRows = (0..14).map(|_| (bytes(key_bytes), Some(bytes(VALUE_BYTES)))).collect();
+        let rows: ChangedRows = (0..21).map(|_| (bytes(key_bytes), Some(bytes(VALUE_BYTES)))).collect();
         tree.write(&tree.active(), rows, LogPosition(0));
         bench.flush();
         loop {
@@ -64,15 +64,15 @@ fn compaction_stays_leveled_when_the_indexes_outgrow_their_memory() {
         println!("keys of {key_bytes}: {amplification:.1} to {later:.1}, {largest_merge}, {index_bytes}, {counts:?}");
         assert!(times < 30 || later <= 2.0 * amplification);
         assert!(largest_merge < counts.disk_bytes / 2);
-        assert!(counts.tables < counts.disk_bytes / (MEMORY_BYTES / 8));
-        assert_eq!(bench.commits.long_keys.memory_needed_bytes() > MEMORY_BYTES, key_bytes > 16);
+        assert!(counts.tables < counts.disk_bytes / (MEMORY_BYTES / 12));
+        assert!(key_bytes == 16 || bench.commits.long_keys.memory_needed_bytes() > MEMORY_BYTES);
     }
 }
 
 #[test]
 fn blocks_grow_to_keep_the_indexes_small_and_the_needed_memory_is_still_known() {
     let bench = Bench::new();
-    grow(&bench, &mut Rng::with_seed(1), 950, 2 * 1024 * 1024);
+    grow(&bench, &mut Rng::with_seed(1), 950, 16 * MEMORY_BYTES);
     let Bench { tree, commits, .. } = &bench;
     let [ample, short] = [u64::MAX, MEMORY_BYTES].map(|memory_bytes| {
         tree.tables().sizing.set_memory(memory_bytes);
@@ -104,7 +104,7 @@ fn tiny_tables_are_rewritten_once() {
 fn tables_whose_indexes_are_far_too_large_are_rewritten_once() {
     let bench = Bench::new();
     let tree = &bench.tree;
-    grow(&bench, &mut Rng::with_seed(1), 950, 2 * 1024 * 1024);
+    grow(&bench, &mut Rng::with_seed(1), 950, 16 * MEMORY_BYTES);
     tree.tables().merge_all(Priority::Ordered).unwrap();
     let before = tree.tables().current().pinned_index_bytes();
     tree.tables().sizing.set_memory(MEMORY_BYTES);

@@ -32,7 +32,7 @@ const SINGLE_RUN_TIMES: u64 = 4;
 const LAST_LEVEL: u8 = 6;
 /// Each level may be this many times as large as the one before. A larger factor needs fewer levels, but each level then
 /// rewrites its rows more often.
-const LEVEL_TIMES: f32 = 5.0;
+const LEVEL_TIMES: f32 = 6.0;
 /// Above a quarantine, each level may be this many times as large as the one before.
 const QUARANTINE_LEVEL_TIMES: u64 = 10;
 

@@ -85,7 +85,7 @@ impl Sizing {
     /// merged into it, so the size follows the memory. Also, a table's whole index is in memory while the table is
     /// written. So a table must be small enough even if it gets the rows that have the most index per byte.
     pub(super) fn table_bytes(&self, set: &TableSet) -> u64 {
-        let usual_bytes = (self.memory_bytes() / 2).clamp(TABLE_BYTES_MIN, TABLE_BYTES_MAX);
+        let usual_bytes = (self.memory_bytes() / 3).clamp(TABLE_BYTES_MIN, TABLE_BYTES_MAX);
         let mut tables: Vec<_> =
             set.runs.iter().flat_map(|run| run.tables.iter().map(|table| Parts::of(table, run.level))).collect();
         tables.dyn_sort_by_key(|table| table.data_bytes * 1024 / table.index_bytes);
