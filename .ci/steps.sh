@@ -164,8 +164,8 @@ case $1 in
         expect_no_warnings "$work" ;;
     large)
         benches/large.sh --objects 100000 --values text --counters 10000 --members 10000 --seconds 1 --rewrites 0 --few 1000 --few-seconds 1 ;;
-    # A debug build would take hours to write this much.
-    growth) OMBAK='' benches/large.sh --phases grow --values text --check ;;
+    # It writes about 50 GB, which would take a debug build hours.
+    growth) OMBAK='' benches/large.sh --phases grow --values text --dir "${TMPDIR:-target}" --check ;;
     bench-scripts)
         benches/stalls.sh steady --rate 500 --seconds 1 --objects 1000
         benches/stalls.sh updates --elements 2000 --updates 1 --seconds 1 --objects 1000
