@@ -27,9 +27,11 @@ pub(super) const JUMP_ROWS: u64 = 16;
 const REPORT_ROWS_MAX: u64 = 256;
 /// A scan cannot report a run if more rows than this were put since its moment.
 const RECENT_PUTS_MAX: usize = 1024;
-/// A longer chain of adjacent ranges has its older half joined. A joined range gets the latest `since` of its parts, so
-/// joining at once would make the whole chain useless for scans that began a moment ago.
-const CHAIN_RANGES_MAX: usize = 16;
+/// A longer chain of adjacent ranges is joined.
+const CHAIN_RANGES_MAX: usize = 32;
+/// The newest ranges of a chain stay separate. A joined range gets the latest `since` of its parts, so joining all of
+/// them would make the chain useless for scans that began a moment ago.
+const UNJOINED_RANGES: usize = CHAIN_RANGES_MAX / 4;
 /// The memory of all ranges. Beyond it, the ranges that were not used for the longest time are forgotten.
 const SIZE_BYTES_MAX: usize = if cfg!(test) { 64 * 1024 } else { 1024 * 1024 };
 const RANGE_OVERHEAD_BYTES: usize = 128;
@@ -227,7 +229,8 @@ impl State {
             inside.iter().for_each(|(_, key)| self.cut_out(key));
         }
         if chain.len() > CHAIN_RANGES_MAX {
-            self.join((Included(first), Excluded(reached.clone())), median(chain));
+            let since_max = nth_smallest(chain.len() - UNJOINED_RANGES - 1, chain);
+            self.join((Included(first), Excluded(reached.clone())), since_max);
         }
         self.shrink_to_limit();
         (reached > end).then_some(reached)
@@ -257,7 +260,8 @@ impl State {
         }
         self.join(.., SequenceNumber(u64::MAX));
         while self.size_bytes > SIZE_BYTES_MAX / 4 * 3 {
-            let used_at_max = median(self.ranges.values().map(|range| range.used_at).collect());
+            let uses: Vec<u64> = self.ranges.values().map(|range| range.used_at).collect();
+            let used_at_max = nth_smallest((uses.len() - 1) / 2, uses);
             for (start, range) in self.ranges.extract_if(.., |_, range| range.used_at <= used_at_max) {
                 self.size_bytes -= range.size_bytes(&start);
             }
@@ -270,7 +274,23 @@ fn successor(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }
 
-fn median<T: Ord + Copy>(mut values: Vec<T>) -> T {
-    let middle = (values.len() - 1) / 2;
-    *values.select_nth_unstable(middle).1
+fn nth_smallest<T: Ord + Copy>(index: usize, mut values: Vec<T>) -> T {
+    *values.select_nth_unstable(index).1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each key that comes and goes splits an old range, so old and new ranges alternate.
+    #[test]
+    fn a_queue_with_random_keys_leaves_few_ranges() {
+        let mut state = State::default();
+        let mut random = fastrand::Rng::with_seed(1);
+        for since in 0..1000 {
+            state.cut_out(&random.u64(..).to_be_bytes());
+            state.report(&[], vec![u8::MAX; 9], SequenceNumber(since), &mut LogPosition(0));
+            assert!(state.ranges.len() <= CHAIN_RANGES_MAX + 1, "{} ranges after {since} keys", state.ranges.len());
+        }
+    }
 }
