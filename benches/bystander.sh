@@ -103,8 +103,10 @@ ask() { # count port request
 }
 ask_and_pause() { ask "$@" && sleep infinity; }
 http_get() { printf %s "GET $1 HTTP/1.1\r\nHost: localhost\r\n\r\n"; }
-change_watched() { put_random watched 1 20000 && sleep 0.05; }
-watch_and_pause() { ask 1 "$HTTP_PORT" "$(http_get /v1/types/default/buckets/watched/keys/1/watch)" && again change_watched; }
+watch_and_pause() {
+    ask 1 "$HTTP_PORT" "$(http_get /v1/types/default/buckets/watched/keys/key-000000000000/watch)" &&
+        ombak bench put --bucket watched --keys 1 --value-bytes 20000 --connections 1 --rate 20 --seconds $((seconds + 60))
+}
 
 has_grown() { [ "$(metric "$1")" -gt "$2" ]; }
 # The files of a running merge are not among the tables yet.

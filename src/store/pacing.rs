@@ -1,9 +1,9 @@
-//! The one rule for background work: flushes, compactions, the deletion of files, backups, the sweep, expiry and
-//! reaping.
+//! The one rule for background work: flushes, compactions, the deletion of files, backups, exports, the sweep,
+//! expiry and reaping.
 //!
 //! 1. After each piece of work, a job rests in proportion to the time that the piece took. Its *slack* scales the rest:
 //!    it is 1 if the job can wait, and falls to 0 as clients come closer to waiting for the job. Compactions,
-//!    backups and the sweep do not rest while the server is [idle](crate::support::activity).
+//!    backups, exports and the sweep do not rest while the server is [idle](activity).
 //! 2. A job that removes data writes itself, so it also holds back while the store is
 //!    [pressed](super::write_budget::WriteBudget::is_pressed).
 //! 3. Removals must keep up with writers. So a job neither rests for its removals nor holds back while it has removed
@@ -13,6 +13,8 @@ use std::time::Duration;
 use std::{mem, thread};
 
 use tokio::time::Instant;
+
+use crate::support::activity;
 
 /// With full slack, a job rests this many times as long as it works.
 const REST_TIMES: f64 = 3.0;
@@ -73,6 +75,14 @@ impl Pacer {
             rest => tokio::time::sleep(rest).await,
         }
         self.begun = Instant::now();
+    }
+
+    /// Rests unless the server is idle, and then awaits the output of the piece, which does not count as work.
+    pub(crate) async fn rest_before<T>(&mut self, slack: f64, output: impl Future<Output = T>) -> T {
+        self.rest(if activity::is_idle() { 0.0 } else { slack }).await;
+        let result = output.await;
+        self.begun = Instant::now();
+        result
     }
 
     fn end_piece(&mut self, slack: f64) -> Duration {

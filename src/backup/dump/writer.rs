@@ -17,7 +17,6 @@ use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::next_page;
 use crate::store::pacing::Pacer;
 use crate::store::{OpenObject, Snapshot, records};
-use crate::support::activity;
 use crate::support::budget::{Allowance, Reservation};
 use crate::support::receipt::StoreError;
 use crate::support::spill::{Spill, Waiting};
@@ -181,9 +180,7 @@ impl Encoder {
             last.memory = kept;
         }
         for chunk in mem::take(&mut self.ready) {
-            self.pacer.rest(if activity::is_idle() { 0.0 } else { 1.0 }).await;
-            self.chunks.send(Ok(chunk)).await.map_err(|_| DumpError::Ended)?;
-            self.pacer = Pacer::begin();
+            self.pacer.rest_before(1.0, self.chunks.send(Ok(chunk))).await.map_err(|_| DumpError::Ended)?;
         }
         Ok(())
     }

@@ -12,6 +12,7 @@ use crate::domain::datatype::value::{Folder, Full};
 use crate::domain::hll::Sketch;
 use crate::domain::key::BucketName;
 use crate::engine::{Engine, EngineError, Scanned, decode_aside, next_page};
+use crate::store::pacing::{Pacer, SLACK_IF_AWAITED};
 use crate::support::budget::Allowance;
 use crate::support::spill::Spill;
 
@@ -48,9 +49,12 @@ pub(crate) async fn export(
     spill: Spill,
     sink: &mut impl LineSink,
 ) -> Result<Counts, ExportError> {
+    // The export of one bucket reads as a client does, so the server would never seem idle.
+    let slack = if bucket.is_none() { SLACK_IF_AWAITED } else { 0.0 };
     let (mut scan, mut batch, mut objects) = (engine.scan(bucket).await?, Vec::new(), 0);
     scan.expiry_at = expiry_at;
-    let mut output = Output { sink, spill, import_bytes_max: engine.budget().import_bytes_max };
+    let mut output =
+        Output { sink, spill, pacer: Pacer::begin(), slack, import_bytes_max: engine.budget().import_bytes_max };
     while let Some(object) = scan.next().await? {
         output.add_object(object, &mut batch).await?;
         objects += 1;
@@ -62,6 +66,8 @@ pub(crate) async fn export(
 struct Output<'a, S> {
     sink: &'a mut S,
     spill: Spill,
+    pacer: Pacer,
+    slack: f64,
     import_bytes_max: usize,
 }
 
@@ -113,7 +119,7 @@ impl<S: LineSink> Output<'_, S> {
         let _kept = Some(memory.hand_over()).filter(|_| self.spill.end_round());
         let Some(waiting) = waiting else { return Ok(()) };
         for piece in waiting.pieces() {
-            self.sink.write_lines(&piece?).await?;
+            self.pacer.rest_before(self.slack, self.sink.write_lines(&piece?)).await?;
         }
         Ok(())
     }

@@ -132,7 +132,7 @@ impl CompactionFilter for MergeFilter {
         let bytes = row.key().len() + row.value()?.len();
         let verdict = self.collector.verdict(&row)?;
         let written_bytes = if matches!(verdict, Verdict::Keep) { bytes } else { 0 };
-        if self.writeback.note(written_bytes)? || self.control.space.is_claimed() {
+        if self.writeback.note(written_bytes, || self.control.slack())? || self.control.space.is_claimed() {
             self.control.note_piece(row.key())?;
         }
         self.pacer.note(bytes, || self.control.slack());

@@ -59,7 +59,6 @@ use self::layers::{Layers, TreeView, write_rows};
 use self::memtable::{Memtable, SequenceNumber};
 use self::table_set::TableSet;
 use self::tables::{TableCounts, Tables};
-use crate::store::pacing::Pacer;
 use crate::support::file_lock::FileLock;
 use crate::support::receipt::StoreError;
 use crate::support::receipt::watermark::LogPosition;
@@ -331,12 +330,7 @@ impl Tree {
         let read_again = |key: &[u8]| {
             frozen.get(key, SequenceNumber(u64::MAX)).and_then(|row| row.value).expect("the row was just read")
         };
-        let rows = pieces::split(merged(rows, metadata), read_again)?;
-        let mut pacer = Pacer::begin();
-        let rows = rows.inspect(|(key, value)| {
-            pacer.note(key.len() + value.as_ref().map_or(0, Bytes::len), &slack);
-        });
-        self.0.tables.flush(rows)?;
+        self.0.tables.flush_paced(&mut pieces::split(merged(rows, metadata), read_again)?, &slack)?;
         self.0.garbage.add(deleted_bytes);
         let index_bytes = self.stored().pinned_index_bytes() as usize;
         let mut gone = Vec::new();

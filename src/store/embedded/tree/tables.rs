@@ -203,10 +203,15 @@ impl Tables {
     /// When the rows may not be durable. If the disk is full, nothing has changed. After any other error, nothing more
     /// may be written to these tables.
     pub(crate) fn flush(&self, rows: impl Iterator<Item = (Bytes, Option<Bytes>)>) -> Result<(), StoreError> {
-        self.flush_rows(&mut { rows })
+        self.flush_paced(&mut { rows }, &|| 0.0)
     }
 
-    fn flush_rows(&self, rows: &mut dyn Iterator<Item = (Bytes, Option<Bytes>)>) -> Result<(), StoreError> {
+    /// Does the same, at the pace that `slack` [allows](crate::store::pacing).
+    pub(super) fn flush_paced(
+        &self,
+        rows: &mut dyn Iterator<Item = (Bytes, Option<Bytes>)>,
+        slack: &dyn Fn() -> f64,
+    ) -> Result<(), StoreError> {
         let mut last_written = self.last_written.lock().unwrap_or_else(PoisonError::into_inner);
         if self.tree().l0_run_count() >= LEVEL_RUNS_MAX {
             return Err(StoreError::failed("too many tables are waiting for compaction"));
@@ -214,9 +219,12 @@ impl Tables {
         *last_written += 1;
         let number = *last_written;
         let mut writeback = Writeback::new(&self.control.syncs);
+        let mut pacer = Pacer::begin();
         let written = self.write_files(|| {
             let versions = rows.map(|(key, value)| {
-                writeback.note(key.len() + value.as_ref().map_or(0, Bytes::len))?;
+                let bytes = key.len() + value.as_ref().map_or(0, Bytes::len);
+                writeback.note(bytes, slack)?;
+                pacer.note(bytes, slack);
                 Ok(match value {
                     Some(value) => InternalValue::from_components(key, value, number, ValueType::Value),
                     None => InternalValue::new_tombstone(key, number),

@@ -12,9 +12,12 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
+use std::time::SystemTime;
 
-/// The size of a piece, in bytes.
+/// The size of a piece for a job that has no [slack](crate::store::pacing), in bytes.
 pub(crate) const PIECE_BYTES: usize = 2 * 1024 * 1024;
+/// With full slack, a job makes this many times as many syncs, so that each delays the log less.
+const SYNCS_TIMES_MAX: f64 = 8.0;
 const ASIDE_PIECE_BYTES: usize = 4 * PIECE_BYTES;
 /// The greatest number of tables that are written at the same time: one by the flusher and one by the merger.
 const WRITTEN_AT_ONCE: usize = 2;
@@ -32,6 +35,24 @@ struct State {
     failures: u64,
     last_failure: Option<(ErrorKind, String)>,
     is_paused: bool,
+    /// The numbers of the newest tables, as of a modification time of the directory.
+    newest: Vec<u64>,
+    listed_at: Option<SystemTime>,
+}
+
+impl State {
+    /// A large store has thousands of tables, so this lists the directory only if it has changed.
+    fn find_newest(&mut self, dir: &Path) -> io::Result<()> {
+        let modified_at = Some(fs::metadata(dir)?.modified()?);
+        if modified_at != self.listed_at {
+            let number = |name: std::ffi::OsString| name.to_str()?.parse::<u64>().ok();
+            let mut numbers: Vec<_> = fs::read_dir(dir)?.filter_map(|entry| number(entry.ok()?.file_name())).collect();
+            numbers.sort_unstable();
+            self.newest = numbers.into_iter().rev().take(WRITTEN_AT_ONCE).collect();
+            self.listed_at = modified_at;
+        }
+        Ok(())
+    }
 }
 
 impl Syncs {
@@ -52,11 +73,10 @@ impl Syncs {
     fn sync_newest(&self) {
         let mut state = self.state();
         // A file that is not synced here is still synced at its end.
-        let Some(entries) = fs::read_dir(&self.dir).ok().filter(|_| !state.is_paused) else { return };
-        let number = |name: std::ffi::OsString| name.to_str()?.parse::<u64>().ok();
-        let mut numbers: Vec<_> = entries.filter_map(|entry| number(entry.ok()?.file_name())).collect();
-        numbers.sort_unstable();
-        for number in numbers.into_iter().rev().take(WRITTEN_AT_ONCE) {
+        if state.is_paused || state.find_newest(&self.dir).is_err() {
+            return;
+        }
+        for number in state.newest.clone() {
             if let Ok(Err(error)) = File::open(self.dir.join(number.to_string())).map(|table| table.sync_data()) {
                 state.failures += 1;
                 state.last_failure = Some((error.kind(), format!("cannot sync table {number}: {error}")));
@@ -69,24 +89,25 @@ impl Syncs {
 pub(crate) struct Writeback {
     syncs: Arc<Syncs>,
     failures_before: u64,
-    written_bytes: usize,
+    /// The bytes that remain of the current piece.
+    remaining_bytes: usize,
 }
 
 impl Writeback {
     pub(crate) fn new(syncs: &Arc<Syncs>) -> Self {
-        Self { syncs: syncs.clone(), failures_before: syncs.state().failures, written_bytes: 0 }
+        Self { syncs: syncs.clone(), failures_before: syncs.state().failures, remaining_bytes: piece_bytes(1.0) }
     }
 
     /// Counts bytes. After each piece, this syncs the newest tables, and returns true.
     ///
     /// # Errors
     /// Those of [`check`](Self::check).
-    pub(crate) fn note(&mut self, bytes: usize) -> io::Result<bool> {
-        self.written_bytes += bytes;
-        if self.written_bytes < PIECE_BYTES {
+    pub(crate) fn note(&mut self, bytes: usize, slack: impl FnOnce() -> f64) -> io::Result<bool> {
+        self.remaining_bytes = self.remaining_bytes.saturating_sub(bytes);
+        if self.remaining_bytes > 0 {
             return Ok(false);
         }
-        self.written_bytes = 0;
+        self.remaining_bytes = piece_bytes(slack());
         self.syncs.sync_newest();
         self.check().map(|()| true)
     }
@@ -102,7 +123,11 @@ impl Writeback {
     }
 }
 
-/// Does the same on a thread of its own, for a writer that has the disk to itself and should not wait for it.
+fn piece_bytes(slack: f64) -> usize {
+    (PIECE_BYTES as f64 / (1.0 + (SYNCS_TIMES_MAX - 1.0) * slack)) as usize
+}
+
+/// Does the same as a [`Writeback`] on a thread of its own, for a writer that has the disk to itself.
 pub(crate) struct WritebackAside {
     pieces: SyncSender<()>,
     thread: JoinHandle<io::Result<()>>,
@@ -114,7 +139,7 @@ impl WritebackAside {
     /// When the system cannot start a thread.
     pub(crate) fn start(syncs: &Arc<Syncs>) -> io::Result<Self> {
         let ((pieces, written), mut writeback) = (sync_channel(1), Writeback::new(syncs));
-        let sync = move || written.iter().try_for_each(|()| writeback.note(PIECE_BYTES).map(drop));
+        let sync = move || written.iter().try_for_each(|()| writeback.note(PIECE_BYTES, || 0.0).map(drop));
         Ok(Self { pieces, thread: thread::Builder::new().name("writeback".to_owned()).spawn(sync)?, written_bytes: 0 })
     }
 
@@ -145,10 +170,18 @@ mod tests {
         fs::write(dir.path().join("7"), b"table").unwrap();
         fs::write(dir.path().join("notes"), b"none").unwrap();
         let mut writeback = Writeback::new(&Syncs::new(dir.path()));
-        assert!(!writeback.note(PIECE_BYTES - 1).unwrap());
-        assert!(writeback.note(1).unwrap());
-        assert_eq!(writeback.written_bytes, 0);
-        assert!(Writeback::new(&Syncs::new(&dir.path().join("gone"))).note(PIECE_BYTES).unwrap());
+        assert!(writeback.note(PIECE_BYTES, || 0.0).unwrap());
+        assert!(Writeback::new(&Syncs::new(&dir.path().join("gone"))).note(PIECE_BYTES, || 0.0).unwrap());
+    }
+
+    #[test]
+    fn a_job_with_slack_syncs_smaller_pieces() {
+        let dir = tempfile::tempdir().unwrap();
+        let syncs = [0.0, 1.0].map(|slack| {
+            let mut writeback = Writeback::new(&Syncs::new(dir.path()));
+            (0..4 * 1024).filter(|_| writeback.note(PIECE_BYTES / 1024, || slack).unwrap()).count()
+        });
+        assert_eq!(syncs, [4, 32]);
     }
 
     #[test]
@@ -159,9 +192,9 @@ mod tests {
         let (mut flush, compaction) = (Writeback::new(&syncs), Writeback::new(&syncs));
         // This device cannot be synced.
         std::os::unix::fs::symlink("/dev/null", dir.path().join("7")).unwrap();
-        assert!(flush.note(PIECE_BYTES).is_err());
+        assert!(flush.note(PIECE_BYTES, || 0.0).is_err());
         fs::remove_file(dir.path().join("7")).unwrap();
-        assert!(compaction.check().is_err() && flush.note(PIECE_BYTES).is_err());
-        assert!(Writeback::new(&syncs).note(PIECE_BYTES).is_ok());
+        assert!(compaction.check().is_err() && flush.note(PIECE_BYTES, || 0.0).is_err());
+        assert!(Writeback::new(&syncs).note(PIECE_BYTES, || 0.0).is_ok());
     }
 }
