@@ -24,6 +24,8 @@ use crate::support::telemetry::task;
 
 /// The number of objects whose tombstones are removed at the same time.
 const REMOVALS_MAX: usize = 64;
+/// Requests get a turn each time that this many removals have begun.
+const REMOVALS_PER_TURN: usize = 16;
 /// The memory for a waiting object, without its name and context, in bytes. It includes the entries in the two maps,
 /// and the overhead of allocations.
 const WAITING_BYTES: usize = 512;
@@ -271,8 +273,12 @@ where
 
     /// Removes some tombstones at the same time, and rests.
     async fn remove_together(&self, due: &[(ObjectName, CausalContext)], pacer: &mut RemovalPacer) {
-        let removals = due.iter().cloned().map(|(name, context)| (self.remove)(name, context));
-        let removals: Vec<_> = removals.map(|removal| task::spawn("the removal of a tombstone", removal)).collect();
+        let mut removals = Vec::new();
+        for turn in due.chunks(REMOVALS_PER_TURN) {
+            let begun = turn.iter().cloned().map(|(name, context)| (self.remove)(name, context));
+            removals.extend(begun.map(|removal| task::spawn("the removal of a tombstone", removal)));
+            tokio::task::yield_now().await;
+        }
         let mut is_postponed = false;
         for ((name, context), removed) in due.iter().zip(join_all(removals).await) {
             let Ok(Err(error)) = removed else { continue };

@@ -41,7 +41,7 @@ const FEED_PAUSE_PER_OBJECT_MAX: Duration = Duration::from_millis(20);
 /// After reading all properties, the task rests, so that a series of changes does not make it read them after each one.
 const BUCKETS_PER_REST_MS: u64 = 16;
 /// The number of names in a page of a listing.
-const PAGE_NAMES: usize = 512;
+const PAGE_NAMES: usize = 256;
 
 /// Each lane has one search at a time. So the readers of objects that soon expire do not wait for a search of old ones.
 #[derive(Clone, Copy, PartialEq)]
@@ -257,6 +257,7 @@ impl Search<'_> {
         while self.is_due(&bucket) {
             let mut keys = self.inner.store.keys(&bucket, after.as_ref(), PAGE_NAMES, &mut Receipt::default()).await?;
             let Some(last) = keys.last().cloned() else { break };
+            self.rest(0, 0).await;
             self.drop_live_keys(&bucket, &mut keys).await;
             self.page(keys.into_iter().map(|key| ObjectName { bucket: bucket.clone(), key }).collect()).await;
             after = Some(last);

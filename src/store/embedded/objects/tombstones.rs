@@ -11,8 +11,9 @@ use crate::store::embedded::tree::view::Range;
 use crate::store::embedded::{row_key, row_value};
 use crate::support::receipt::StoreError;
 
-/// The number of headers that one call reads.
+/// One call reads at most this many headers, and ends with the one that reaches this size.
 const PAGE_ROWS: usize = 1024;
+const PAGE_BYTES: usize = 512 * 1024;
 
 /// Searches the next headers after a row.
 ///
@@ -22,6 +23,7 @@ pub(crate) fn search(view: &TreeView, after: Option<Bytes>) -> Result<TombstoneP
     let names = Range::prefix(row_key::names());
     let mut rows = view.iter(after.map_or(names.clone(), |row| names.after(&row)));
     let (mut found, mut read) = (Vec::new(), 0);
+    let mut read_bytes = 0;
     loop {
         let (row, value) = match rows.next_uncounted() {
             Ok(Some(row)) => row,
@@ -29,9 +31,10 @@ pub(crate) fn search(view: &TreeView, after: Option<Bytes>) -> Result<TombstoneP
             Err(StoreError::Damaged { .. }) => continue,
             Err(error) => return Err(error),
         };
+        read_bytes += value.len();
         found.extend(deleted_object(&row, value));
         read += 1;
-        if read == PAGE_ROWS {
+        if read == PAGE_ROWS || read_bytes >= PAGE_BYTES {
             return Ok((found, Some(row)));
         }
     }

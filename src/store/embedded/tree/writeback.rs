@@ -6,8 +6,10 @@
 //! The system may report a failed write only once, and to whoever syncs first. Nobody knows which of the newest files
 //! is whose, so an error fails every flush and compaction that runs at that time.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
+use std::mem;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,8 +21,8 @@ pub(crate) const PIECE_BYTES: usize = 2 * 1024 * 1024;
 /// With full slack, a job makes this many times as many syncs, so that each delays the log less.
 const SYNCS_TIMES_MAX: f64 = 8.0;
 const ASIDE_PIECE_BYTES: usize = 4 * PIECE_BYTES;
-/// The greatest number of tables that are written at the same time: one by the flusher and one by the merger.
-const WRITTEN_AT_ONCE: usize = 2;
+/// The number of newest tables that may still grow. Many flushes can end while a compaction writes one table.
+const WATCHED_TABLES: usize = 24;
 
 /// What all who write tables in a directory share.
 #[derive(Default)]
@@ -35,8 +37,9 @@ struct State {
     failures: u64,
     last_failure: Option<(ErrorKind, String)>,
     is_paused: bool,
-    /// The numbers of the newest tables, as of a modification time of the directory.
-    newest: Vec<u64>,
+    /// The numbers of the newest tables, each with its size at its last sync.
+    newest: BTreeMap<u64, Option<u64>>,
+    /// The modification time of the directory when they were listed.
     listed_at: Option<SystemTime>,
 }
 
@@ -48,7 +51,8 @@ impl State {
             let number = |name: std::ffi::OsString| name.to_str()?.parse::<u64>().ok();
             let mut numbers: Vec<_> = fs::read_dir(dir)?.filter_map(|entry| number(entry.ok()?.file_name())).collect();
             numbers.sort_unstable();
-            self.newest = numbers.into_iter().rev().take(WRITTEN_AT_ONCE).collect();
+            let newest = numbers.into_iter().rev().take(WATCHED_TABLES);
+            self.newest = newest.map(|number| (number, self.newest.get(&number).copied().flatten())).collect();
             self.listed_at = modified_at;
         }
         Ok(())
@@ -76,10 +80,15 @@ impl Syncs {
         if state.is_paused || state.find_newest(&self.dir).is_err() {
             return;
         }
-        for number in state.newest.clone() {
-            if let Ok(Err(error)) = File::open(self.dir.join(number.to_string())).map(|table| table.sync_data()) {
-                state.failures += 1;
-                state.last_failure = Some((error.kind(), format!("cannot sync table {number}: {error}")));
+        let State { newest, failures, last_failure, .. } = &mut *state;
+        for (number, synced_bytes) in newest {
+            let path = self.dir.join(number.to_string());
+            let size_bytes = fs::metadata(&path).ok().map(|table| table.len());
+            if mem::replace(synced_bytes, size_bytes) < size_bytes
+                && let Ok(Err(error)) = File::open(path).map(|table| table.sync_data())
+            {
+                *failures += 1;
+                *last_failure = Some((error.kind(), format!("cannot sync table {number}: {error}")));
             }
         }
     }
@@ -98,7 +107,7 @@ impl Writeback {
         Self { syncs: syncs.clone(), failures_before: syncs.state().failures, remaining_bytes: piece_bytes(1.0) }
     }
 
-    /// Counts bytes. After each piece, this syncs the newest tables, and returns true.
+    /// Counts bytes. After each piece, this syncs the tables that have grown, and returns true.
     ///
     /// # Errors
     /// Those of [`check`](Self::check).
@@ -192,6 +201,7 @@ mod tests {
         let (mut flush, compaction) = (Writeback::new(&syncs), Writeback::new(&syncs));
         // This device cannot be synced.
         std::os::unix::fs::symlink("/dev/null", dir.path().join("7")).unwrap();
+        (8..20).for_each(|newer| fs::write(dir.path().join(newer.to_string()), b"table").unwrap());
         assert!(flush.note(PIECE_BYTES, || 0.0).is_err());
         fs::remove_file(dir.path().join("7")).unwrap();
         assert!(compaction.check().is_err() && flush.note(PIECE_BYTES, || 0.0).is_err());
