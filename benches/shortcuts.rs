@@ -63,7 +63,7 @@ fn longest_sync(in_pieces: bool) -> f64 {
     let dir = tempfile::tempdir().unwrap();
     let (tree, log) = (open(dir.path()), File::create(dir.path().join("log")).unwrap());
     let mut writeback = writeback::Writeback::new(&writeback::Syncs::new(&dir.path().join("tables")));
-    let keys = (0..60_000).inspect(move |_| _ = in_pieces && writeback.note(1000).unwrap());
+    let keys = (0..60_000).inspect(move |_| _ = in_pieces && writeback.note(1000, || 0.0).unwrap());
     thread::scope(|scope| {
         let (flusher, mut longest) = (scope.spawn(|| flush(&tree, keys, &[7; 1000])), 0.0);
         while !flusher.is_finished() {

@@ -21,6 +21,7 @@ use super::log::{self, Log, LogOptions};
 use super::memory::MemoryShares;
 use super::merger::Merger;
 use super::metadata::{self, NO_LOG, NewMetadata};
+use super::open_files::LOG_FILES_KEPT_MAX;
 use super::options::{Durability, EmbeddedOptions};
 use super::replay::{Replayed, merge_if_behind, replay};
 use super::store::{EmbeddedStore, GRANTED_US, LARGE_REPLACEMENTS_MAX, Threads};
@@ -36,8 +37,6 @@ use crate::support::receipt::{FailureKind, StoreError};
 use crate::support::sorting::CollectTree;
 use crate::support::telemetry::task::ThreadPool;
 
-/// When the log has grown by this many files, the memtable is flushed, so that the files can be used again.
-const LOG_KEPT_FILES: u64 = 32;
 /// The rows of one write may take half of the store's memory, and at least this much: 1.5 times the default frame limit.
 const WRITE_BYTES_MIN: usize = 192 * 1024 * 1024;
 
@@ -207,7 +206,7 @@ fn shares_of(options: &EmbeddedOptions) -> MemoryShares {
 
 /// The commits that continue after `position`.
 fn new_commits(tree: Tree, options: &EmbeddedOptions, position: LogPosition) -> Result<Commits, StoreError> {
-    let log_kept_bytes = LOG_KEPT_FILES * options.log_file_size_bytes;
+    let log_kept_bytes = LOG_FILES_KEPT_MAX as u64 * options.log_file_size_bytes;
     let mut commits = Commits::new(tree, options.rows, options.unflushed_size_bytes_max, log_kept_bytes, position)?;
     commits.write_bytes_max = WRITE_BYTES_MIN.max((shares_of(options).all_bytes() / 2) as usize);
     Ok(match options.durability {

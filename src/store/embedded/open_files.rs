@@ -2,7 +2,8 @@
 
 use rlimit::Resource;
 
-/// Full files of the log that stay open to be used again.
+/// Full files of the log that stay open to be used again. All writers wait while further files are deleted, so the
+/// memtable is flushed when the log has grown by this many.
 pub(super) const LOG_FILES_KEPT_MAX: usize = 32;
 /// Files that are open for a while: one for each run in a merge, new tables, the newest files of the log, lists and
 /// directories, and tables that are being read while others take their place in the cache.

@@ -14,10 +14,6 @@ use crate::store::embedded::open_files::LOG_FILES_KEPT_MAX;
 use crate::support::receipt::FailureKind;
 use crate::support::receipt::watermark::LogPosition;
 
-/// The number of files that are kept for reuse. Further ones are deleted. After a flush, about this many are free: the
-/// files from before the flush, and those that were written during it.
-const SPARE_FILES_MAX: usize = 20;
-
 /// The writer of the log. A call that fails because the disk is full may be repeated. After any other error, all later
 /// calls fail too.
 pub(crate) struct Log {
@@ -219,7 +215,7 @@ impl Log {
 
     fn release_files(&mut self, held: LogPosition) -> io::Result<()> {
         while let Some(file) = self.full.pop_front_if(|file| file.last <= held) {
-            match file.kept.filter(|_| self.spare.len() < SPARE_FILES_MAX) {
+            match file.kept {
                 Some(kept) => self.spare.push(LogFile { end: self.files.block_bytes as u64, ..kept }),
                 None => self.unneeded.push(file.number),
             }
@@ -335,7 +331,7 @@ mod tests {
         (1..=50).for_each(|position| write(&mut log, position).unwrap());
         assert_eq!((log.full.len(), log.kept_files()), (49, LOG_FILES_KEPT_MAX));
         log.release(LogPosition(50)).unwrap();
-        assert_eq!((log.full.len(), log.kept_files()), (0, SPARE_FILES_MAX));
+        assert_eq!((log.full.len(), log.kept_files()), (0, LOG_FILES_KEPT_MAX));
     }
 
     #[test]
