@@ -40,7 +40,10 @@ pub(super) fn memory_advice(metrics: &Json) -> Option<String> {
     let needed_bytes = metrics["ombak_store_memory_needed_bytes"].as_u64()?;
     let limit_bytes = metrics["ombak_store_memory_max_bytes"].as_u64()?;
     (needed_bytes > limit_bytes).then(|| {
-        let [needed, limit] = [needed_bytes, limit_bytes].map(HumanBytes);
-        format!("reads are slower because the data needs {needed} of memory, but store_memory_bytes_max is {limit}\n")
+        // The need varies by a third as compactions run.
+        let advised_mib = (needed_bytes + needed_bytes / 2).div_ceil(1024 * 1024);
+        format!(
+            "reads are slower because the table indexes lack memory: raise store_memory_bytes_max to {advised_mib}MiB\n"
+        )
     })
 }

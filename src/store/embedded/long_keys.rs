@@ -37,8 +37,7 @@ impl LongKeys {
         let before_bytes = self.memory_needed_bytes.swap(needed_bytes, Ordering::Relaxed);
         if before_bytes <= sizing.memory_bytes() && needed_bytes > sizing.memory_bytes() {
             tracing::warn!(
-                needed_bytes,
-                "the data has outgrown the store's memory, so reads will slow down: raise store_memory_bytes_max"
+                "the data has outgrown the store's memory, so reads may slow down: `ombak status` says how much it needs"
             );
         }
     }

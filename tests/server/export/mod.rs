@@ -142,9 +142,9 @@ fn a_line_that_is_refused_for_its_long_names_leaves_the_old_value() {
         server.printed(&["compact"]);
         !import(&server, line("long", key, (0..70).map(|_| long()).collect())).status.success()
     };
-    assert!(!server.printed(&["status"]).contains("the data needs"));
+    assert!(!server.printed(&["status"]).contains("lack memory"));
     assert!((0..100).any(is_full));
-    assert!(server.printed(&["status"]).contains("of memory, but store_memory_bytes_max is 32.00 MiB"));
+    assert!(server.printed(&["status"]).contains("lack memory: raise store_memory_bytes_max to "));
     assert!(matches!(&server.warnings()[..], [only] if only.contains("has outgrown the store's memory")));
     let members = (0..30_000).map(|member| format!("{member:030}")).chain(["z".to_owned() + &long()]).collect();
     let refused = text(&import(&server, line("kept", 0, members)).stderr);
