@@ -112,7 +112,6 @@ metrics! { pub static {
     STORE_DISK_BYTES: Gauge, "ombak_store_disk_bytes", [], "total bytes on the data directory's file system";
     STORE_DISK_FREE_BYTES: Gauge, "ombak_store_disk_free_bytes", [], "free bytes on the data directory's file system";
     STORE_MEMORY_MAX_BYTES: Gauge, "ombak_store_memory_max_bytes", [], "bytes of memory that the store may take" => "memory limit of the store, in bytes";
-    STORE_MEMORY_NEEDED_BYTES: Gauge, "ombak_store_memory_needed_bytes", [], "bytes of store memory that the table indexes need for full speed";
     STORE_UNFLUSHED_BYTES: Gauge, "ombak_store_unflushed_bytes", [], "bytes of rows in memory that are not in tables yet" => "bytes in memtables not yet flushed to table files";
     STORE_UNFLUSHED_MAX_BYTES: Gauge, "ombak_store_unflushed_max_bytes", [], "bytes of memory that rows may take that are not in tables yet" => "memory limit for unflushed memtables, in bytes";
     STORE_RECENT_BYTES: Gauge, "ombak_store_recent_bytes", [], "bytes of rows in memory that are in tables too" => "bytes in flushed memtables that are kept in memory for reads";
@@ -133,8 +132,6 @@ metrics! { pub static {
     STORE_FLUSHES_STOPPED: Gauge, "ombak_store_flushes_stopped", [], "1 while flushes wait for merges, else 0" => "1 if flushes are blocked waiting for compaction, otherwise 0";
     STORE_WRITE_LIMIT: Gauge, "ombak_store_write_limit_bytes", [], "bytes that may be written in a second while merges are behind; 0 means no limit" => "write rate limit in bytes per second, applied while compaction is behind; 0 means unlimited";
     STORE_WRITERS_WAITING: Gauge, "ombak_store_writers_waiting", [], "writes that wait for memory in the store" => "writes currently stalled waiting for memtable space";
-    STORE_SWEEPS_PENDING: Gauge, "ombak_store_sweeps_pending", [], "removed fields and objects whose rows are still being deleted";
-    STORE_CLEANUPS_PENDING: Gauge, "ombak_store_cleanups_pending", [], "objects that await a cleanup of their tombstones";
     STORE_ROWS_READ: Counter, "ombak_store_rows_read_total", [], "rows looked up" => "rows read by point lookups";
     STORE_ROWS_SCANNED: Counter, "ombak_store_rows_scanned_total", [], "rows read by scans";
     STORE_ROWS_PUT: Counter, "ombak_store_rows_put_total", [], "rows put" => "rows written";
@@ -212,6 +209,10 @@ pub(crate) static {
     CASSANDRA_DATACENTERS_UNREACHABLE: Gauge, "ombak_cassandra_datacenters_unreachable", [], "other datacenters that are unreachable";
     CASSANDRA_DATACENTER_LAG: Gauge, "ombak_cassandra_datacenter_lag_seconds", [], "seconds of the other datacenters' writes that this datacenter may still lack";
     CASSANDRA_DATACENTER_CONFLICT: Gauge, "ombak_cassandra_datacenter_conflict", [], "1 if servers write in another datacenter although `cassandra_datacenters` is `single`";
+    // Embedded store
+    STORE_MEMORY_NEEDED_BYTES: Gauge, "ombak_store_memory_needed_bytes", [], "bytes of store memory that the table indexes need for full speed";
+    STORE_SWEEPS_PENDING: Gauge, "ombak_store_sweeps_pending", [], "removed fields and objects whose rows are still being deleted";
+    STORE_CLEANUPS_PENDING: Gauge, "ombak_store_cleanups_pending", [], "objects that await a cleanup of their tombstones";
 }}
 
 #[cfg(test)]
