@@ -144,7 +144,10 @@ fn a_line_that_is_refused_for_its_long_names_leaves_the_old_value() {
     };
     assert!(!server.printed(&["status"]).contains("lack memory"));
     assert!((0..100).any(is_full));
-    assert!(server.printed(&["status"]).contains("lack memory: raise store_memory_bytes_max to "));
+    let status = server.printed(&["status"]);
+    let (_, advice) = status.split_once("lack memory: raise store_memory_bytes_max to ").unwrap();
+    let advised_mib: u64 = advice.split_once("MiB\n").unwrap().0.parse().unwrap();
+    assert!(advised_mib > 48, "the advice must exceed the present 32 MiB by half: {status}");
     assert!(matches!(&server.warnings()[..], [only] if only.contains("has outgrown the store's memory")));
     let members = (0..30_000).map(|member| format!("{member:030}")).chain(["z".to_owned() + &long()]).collect();
     let refused = text(&import(&server, line("kept", 0, members)).stderr);

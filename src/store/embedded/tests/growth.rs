@@ -56,6 +56,8 @@ fn compaction_stays_leveled_when_the_indexes_outgrow_their_memory() {
         let bench = small_store();
         let mut random = Rng::with_seed(1);
         grow(&bench, &mut random, key_bytes, times * MEMORY_BYTES);
+        let lacks_memory = || bench.commits.long_keys.memory_needed_bytes() > MEMORY_BYTES;
+        assert!(key_bytes > 16 || !lacks_memory());
         let amplification = written_per_stored_byte(&bench.tree);
         let largest_merge = grow(&bench, &mut random, key_bytes, 10 * times * MEMORY_BYTES);
         let counts = bench.tree.table_counts();
@@ -65,7 +67,7 @@ fn compaction_stays_leveled_when_the_indexes_outgrow_their_memory() {
         assert!(times < 30 || later <= 2.0 * amplification);
         assert!(largest_merge < counts.disk_bytes / 2);
         assert!(counts.tables < counts.disk_bytes / (MEMORY_BYTES / 12));
-        assert!(key_bytes == 16 || bench.commits.long_keys.memory_needed_bytes() > MEMORY_BYTES);
+        assert!(lacks_memory());
     }
 }
 
