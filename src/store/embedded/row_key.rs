@@ -127,9 +127,9 @@ pub(super) fn table(row: &[u8]) -> &[u8] {
     row.get(..bytes).unwrap_or(row)
 }
 
-/// Whether requests scan rows of this kind: cells and index entries.
+/// Whether requests scan rows of this kind: headers, cells and index entries.
 pub(super) fn is_scanned(row: &[u8]) -> bool {
-    matches!(row.first(), Some(&(CELLS | INDEXES)))
+    matches!(row.first(), Some(&(NAMES | CELLS | INDEXES)))
 }
 
 /// Whether a row is an entry of a secondary index.

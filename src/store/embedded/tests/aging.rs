@@ -202,7 +202,8 @@ fn first_page(tree: &Tree, prefix: &[u8]) -> u64 {
 }
 
 /// Checks that a queue's reads cost no more at the end than at the start, and that its data is not rewritten.
-fn check_queue(what: &str, store: &mut Model, prefix: &[u8], advance: impl Fn(&mut Model, u32)) {
+/// `flushed_rows` is the number of dead rows that flushes may leave between the live ones.
+fn check_queue(what: &str, store: &mut Model, prefix: &[u8], flushed_rows: u64, advance: impl Fn(&mut Model, u32)) {
     const ITEMS: u32 = 3000;
     let before = store.tree().table_counts().merged_bytes;
     let mut visited = Vec::new();
@@ -214,7 +215,7 @@ fn check_queue(what: &str, store: &mut Model, prefix: &[u8], advance: impl Fn(&m
         }
     }
     let [young, old] = [100, ITEMS as usize - 100].map(|from| visited[from..from + 100].iter().sum::<u64>() / 100);
-    assert!(old <= 2 * young, "{what}: {young} rows at first, and {old} later");
+    assert!(old <= 2 * young + flushed_rows, "{what}: {young} rows at first, and {old} later");
     assert_eq!(store.tree().table_counts().merged_bytes, before, "{what}");
     assert!(store.tree().garbage().bytes() < 1000 * u64::from(ITEMS), "{what}: scans count as garbage");
 }
@@ -231,14 +232,23 @@ fn the_first_page_of_a_queue_does_not_pay_for_what_was_taken_before() {
     };
     let mut store = with_objects(0);
     let puts = store.tree().counts().put;
-    check_queue("members", &mut store, &[row_key::CELLS], |store, _| store.remove_members(Item::Set(0), 1));
+    check_queue("members", &mut store, &[row_key::CELLS], 0, |store, _| store.remove_members(Item::Set(0), 1));
     assert_eq!(store.tree().counts().put, puts, "the remaining members are not copied");
-    check_queue("keys", &mut with_objects(10), row_key::names(), |store, number| {
+    check_queue("keys", &mut with_objects(10), row_key::names(), 0, |store, number| {
         store.put(Item::Object(2 * (number + 10)), 10);
         store.delete(Item::Object(2 * number));
     });
+    let scattered = |number: u32| Item::Object(2 * (number * 7919 % 10_007));
+    let mut store = with_objects(0);
+    (0..10).for_each(|number| store.put(scattered(number), 10));
+    // Each of the three flushes stores ten keys, which get tombstones later.
+    check_queue("random keys", &mut store, row_key::names(), 3 * 2 * 10, |store, number| {
+        store.put(scattered(number + 10), 10);
+        store.delete(scattered(number));
+        store.wait_until_durable();
+    });
     // An object's index term is its size.
-    check_queue("index entries", &mut with_objects(3010), b"i", |store, number| {
+    check_queue("index entries", &mut with_objects(3010), b"i", 0, |store, number| {
         store.put(Item::Object(2 * number), 11)
     });
 }

@@ -132,12 +132,16 @@ impl Model {
         self.store = None;
     }
 
-    /// Ends the store without a flush, once all writes are acknowledged.
-    pub(super) fn kill(&mut self) {
+    pub(super) fn wait_until_durable(&self) {
         let commits = &self.store().commits;
         let position = commits.queue().position;
         commits.watermarks.durable.wait(position).blocking_recv().unwrap().unwrap();
-        commits.fail(&StoreError::failed("killed"));
+    }
+
+    /// Ends the store without a flush, once all writes are acknowledged.
+    pub(super) fn kill(&mut self) {
+        self.wait_until_durable();
+        self.store().commits.fail(&StoreError::failed("killed"));
         self.stop();
     }
 

@@ -159,8 +159,13 @@ impl Batch {
             unread => Changes::with_bulks(self.changed, unread.unwrap_or_default()),
         };
         changes.last = self.last;
-        let mut deleted = changes.rows.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key);
-        let transient = if changes.rows.is_empty() { Vec::new() } else { self.view.transient_among(&mut deleted) };
+        let deleted_last = changes.last.as_ref().filter(|(_, value)| value.is_none()).map(|(key, _)| key);
+        let transient = if changes.rows.is_empty() && deleted_last.is_none() {
+            Vec::new()
+        } else {
+            let deleted = changes.rows.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key);
+            self.view.transient_among(&mut deleted.chain(deleted_last))
+        };
         Prepared { changes, transient, queued: self.queued, seen: self.view.sequence() }
     }
 }
