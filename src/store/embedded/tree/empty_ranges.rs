@@ -81,13 +81,16 @@ impl DeletedRun {
         sequence: SequenceNumber,
         seen: &mut LogPosition,
     ) -> Option<Vec<u8>> {
+        // If the previous run was long enough for a jump, this one probably is too.
+        let follows_jump = self.rows == 0 && self.jumped_at > 0;
         if self.rows == 0 {
             key.clone_into(&mut self.first_key);
             self.jumped_at = 0;
         }
         self.rows += 1;
         let steps = self.rows - self.jumped_at;
-        if steps < JUMP_ROWS || !(steps.is_power_of_two() || steps.is_multiple_of(REPORT_ROWS_MAX)) {
+        let is_long = steps >= JUMP_ROWS && (steps.is_power_of_two() || steps.is_multiple_of(REPORT_ROWS_MAX));
+        if !is_long && !follows_jump {
             return None;
         }
         let target = ranges.state().report(&self.first_key, successor(key), sequence, seen)?;
