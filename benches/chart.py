@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Draws the first table of docs/reference/performance.md: benches/chart.py > docs/reference/performance.svg"""
+"""Draws the comparison with Valkey in docs/reference/performance.md: benches/chart.py > docs/reference/performance.svg"""
 
 import itertools
 from collections.abc import Iterator
@@ -18,7 +18,7 @@ class Row(NamedTuple):
 
 
 def rows(page: str) -> list[Row]:
-    lines = itertools.dropwhile(lambda line: not line.startswith("|"), page.splitlines())
+    lines = itertools.dropwhile(lambda line: not line.startswith("| workload |"), page.splitlines())
     table = itertools.takewhile(lambda line: line.startswith("|"), lines)
     names, _, *cells = ([cell.strip() for cell in line.strip("|").split("|")] for line in table)
     named = (dict(zip(names, row)) for row in cells)
