@@ -36,7 +36,8 @@ struct FaultyDisk {
     /// The number of operations before the fault.
     left: AtomicU64,
     has_failed: AtomicBool,
-    /// The previous bytes of all parts that were written but not synced.
+    /// The previous bytes of all parts that were written but not synced. Each operation holds this lock throughout.
+    /// Otherwise, a fault on another thread could undo a write whose sync is about to succeed.
     unsynced: Mutex<Vec<Before>>,
 }
 
@@ -63,8 +64,7 @@ impl FaultyDisk {
         left.is_ok() || self.has_failed.swap(true, Ordering::SeqCst) && self.fault == Fault::LostOnce
     }
 
-    fn fail(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
-        let mut unsynced = self.unsynced.lock().unwrap();
+    fn fail(&self, unsynced: &mut Vec<Before>, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
         match self.fault {
             Fault::Refused => {}
             Fault::Torn => file.write_all_at(&bytes[..bytes.len() / 2], offset)?,
@@ -94,22 +94,24 @@ impl Disk for FaultyDisk {
     }
 
     fn write_at(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
+        let mut unsynced = self.unsynced.lock().unwrap();
         if !self.allows() {
-            return self.fail(file, bytes, offset);
+            return self.fail(&mut unsynced, file, bytes, offset);
         }
         let mut before = vec![0; bytes.len()];
         // After the end of the file, the previous bytes count as zeros.
         let _ = file.read_at(&mut before, offset)?;
         let before = Before { file: file.try_clone()?, number: number_of(file), offset, bytes: before };
-        self.unsynced.lock().unwrap().push(before);
+        unsynced.push(before);
         file.write_all_at(bytes, offset)
     }
 
     fn sync(&self, file: &File) -> io::Result<()> {
+        let mut unsynced = self.unsynced.lock().unwrap();
         if !self.allows() {
-            return self.fail(file, &[], 0);
+            return self.fail(&mut unsynced, file, &[], 0);
         }
-        self.unsynced.lock().unwrap().retain(|before| before.number != number_of(file));
+        unsynced.retain(|before| before.number != number_of(file));
         file.sync_data()
     }
 
