@@ -172,7 +172,7 @@ case $1 in
         # The other cases wait for the store's own timers.
         benches/bystander.sh --megabytes 5 --rate 200 --seconds 1 checkpoint paused-sets paused-pbc sweep
         QUERY_SECONDS=0 benches/expiry.sh 1
-        MAPS=100 RATE=10 RUN_SECONDS=3 benches/deadlines.sh idle stream
+        FEED=1 MAPS=100 RATE=10 RUN_SECONDS=3 benches/deadlines.sh idle stream
         benches/compare.sh -p "$OMBAK" -n 1 -s 1 -k 100 put-64 get-64 map-64 fetch-map-64
         install_from_conda valkey-server valkey-server
         benches/compare.sh -n 1 -s 1 -k 100 {map,hset,fetch-map,counter,put,get,ping}-64 latency-map
@@ -210,7 +210,7 @@ case $1 in
         cargo_test --test server -- migration::any_store::passes::{a_pass_replaces,large_objects} ;;
     # tests/long.sh has the large values and the copies too.
     cassandra-whole)
-        OMBAK_WHOLE_ACTIVITIES=small-objects,sets,queues,expiry,deadlines,transfers,http,v1,listings,index-queries,parts,watches,monitors,properties,consistent,batches,retries,changes,search,administration,backup,stop \
+        OMBAK_WHOLE_ACTIVITIES=small-objects,sets,queues,expiry,deadlines,removals,transfers,http,v1,listings,index-queries,parts,watches,monitors,properties,consistent,batches,retries,changes,search,administration,backup,stop \
             whole 25 promises ;;
     # Two of these tests start their own nodes, with shifted clocks.
     cassandra-releases) cargo_test --test cassandra releases:: ;;

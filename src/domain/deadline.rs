@@ -31,6 +31,11 @@ pub(crate) fn parse(value: &[u8]) -> Result<Option<Duration>, InvalidDeadline> {
     }
 }
 
+/// Whether a deadline is so old that its writer has probably not meant it.
+pub(crate) fn is_ancient(deadline: Duration) -> bool {
+    deadline.as_secs() < *UNIX_SECONDS.start()
+}
+
 /// Parses seconds with an optional fraction.
 fn number(text: &[u8]) -> Option<Duration> {
     let (mut seconds, mut rest) = (0_u64, text);

@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 
-use super::cell::{Cell, Path};
-use super::dot::Dot;
+use super::cell::{Cell, CellKey, Element, Path};
+use super::dot::{Dot, Time};
 use super::floor::{Floor, FloorTarget, Floors};
 
 /// The writes of one request to one object. They are applied as a whole or not at all.
@@ -40,8 +40,23 @@ impl Delta {
         self.puts.is_empty() && self.removes_data_type()
     }
 
+    /// Tells feeds that this removes an expired object. The root never has a flag, so the mark removes nothing, and
+    /// earlier releases can apply it.
+    pub(crate) fn mark_as_expiry(&mut self) {
+        let context = [Dot { actor: self.dot.actor, time: Time(1) }].into_iter().collect();
+        self.floors.push(Floor { target: expiry_mark(), context });
+    }
+
+    pub(crate) fn is_marked_as_expiry(&self) -> bool {
+        self.puts.is_empty() && self.floors.last().is_some_and(|floor| floor.target == expiry_mark())
+    }
+
     /// Whether the delta writes nothing.
     pub fn is_empty(&self) -> bool {
         self.puts.is_empty() && self.floors.is_empty()
     }
+}
+
+fn expiry_mark() -> FloorTarget {
+    FloorTarget::Element(CellKey { path: Path::root(), element: Element::Flag })
 }

@@ -12,6 +12,23 @@ use super::base62;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ActorId(pub u64);
 
+/// The distance between an actor and its successor, and its multiplicative inverse.
+const SUCCESSOR_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
+const SUCCESSOR_STEP_INVERSE: u64 = 0xf1de_83e1_9937_733d;
+const GENERATIONS_MAX: u64 = 1024;
+
+impl ActorId {
+    /// The actor that a directory uses after it has had to replace its actor so many times.
+    pub(crate) fn successor(self, generations: u64) -> Self {
+        Self(self.0.wrapping_add(generations.wrapping_mul(SUCCESSOR_STEP)))
+    }
+
+    /// Whether this is a [successor](Self::successor) of another actor.
+    pub(crate) fn succeeds(self, other: Self) -> bool {
+        (1..=GENERATIONS_MAX).contains(&self.0.wrapping_sub(other.0).wrapping_mul(SUCCESSOR_STEP_INVERSE))
+    }
+}
+
 /// The time on an actor's hybrid logical clock, in microseconds since 1970. It rises with every write of the actor
 /// (Kulkarni et al., *Logical Physical Clocks*).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -55,6 +72,13 @@ impl fmt::Display for Dot {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_later_generations_succeed_an_actor() {
+        let first = ActorId(u64::MAX - 7);
+        assert!(first.successor(1).succeeds(first) && first.successor(9).succeeds(first.successor(2)));
+        assert!(!first.succeeds(first) && !first.succeeds(first.successor(1)) && !ActorId(2).succeeds(ActorId(1)));
+    }
 
     #[test]
     fn vtags_are_short_and_tell_dots_apart() {

@@ -11,11 +11,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use super::cell::{Cell, CellKey, Element, FieldKind, FieldName, Path, Payload};
 use super::content::Content;
 use super::datatype::{FieldOperation, Operation, paths};
 use super::deadline::{self, InvalidDeadline};
+use super::delta::Delta;
+use super::dot::{Dot, Time};
 use super::floor::{Floor, FloorTarget};
 use super::props::{BucketProps, REGISTER_SUFFIX};
 use super::selection::{LiveCells, Selection};
@@ -24,15 +27,24 @@ use super::selection::{LiveCells, Selection};
 const METADATA_PREFIX: &[u8] = b"x-riak-meta-";
 
 /// How the objects of a bucket expire. All times count from 1970.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Expiry {
     pub(crate) ttl: Option<Duration>,
     field: Option<DeadlineField>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(from = "StoredField", into = "StoredField")]
 enum DeadlineField {
     Register(CellKey),
+    Metadata(Bytes),
+}
+
+/// The name of a [`DeadlineField`].
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum StoredField {
+    Register(Bytes),
     Metadata(Bytes),
 }
 
@@ -102,13 +114,43 @@ impl Expiry {
 
     /// `cells` must include [`Self::selections`]. Returns `None` if there is no object.
     pub(crate) fn lifetime(&self, cells: &LiveCells) -> Option<Lifetime> {
-        let updates = cells.all().iter().take_while(|cell| cell.key.is_root_presence());
-        let data_type = updates.map(|cell| cell.dot.time).max().map(|time| Version {
+        self.lifetime_among(cells.all().iter())
+    }
+
+    /// The same for cells in any order.
+    pub(crate) fn lifetime_among<'a>(&self, cells: impl Iterator<Item = &'a Cell> + Clone) -> Option<Lifetime> {
+        let updates = cells.clone().filter(|cell| cell.key.is_root_presence()).map(|cell| cell.dot);
+        let data_type = last_update(updates).map(|time| Version {
             written: Duration::from_micros(time.0),
-            deadline: self.map_deadline(cells.all()),
+            deadline: self.register_value(cells.clone()).and_then(readable),
             is_tombstone: false,
         });
-        self.lifetime_of(cells.siblings().map(|(_, content)| self.version(content)).chain(data_type))
+        let siblings = cells.filter_map(|cell| match &cell.payload {
+            Payload::Content(content) => Some(self.version(content)),
+            _ => None,
+        });
+        self.lifetime_of(siblings.chain(data_type))
+    }
+
+    /// The lifetime after a write. `before` must include [`Self::selections`].
+    pub(crate) fn lifetime_after(&self, before: &[Cell], delta: &Delta) -> Option<Lifetime> {
+        let is_kept = |cell: &&Cell| !delta.floors.iter().any(|floor| floor.covers(&cell.key, cell.dot));
+        self.lifetime_among(before.iter().filter(is_kept).chain(&delta.puts))
+    }
+
+    /// Whether a write to an existing object certainly does not make it expire earlier.
+    #[inline]
+    pub(crate) fn only_renews(&self, delta: &Delta, last_write: Duration) -> bool {
+        let written = delta.puts.iter().find_map(|cell| match &cell.payload {
+            Payload::Content(content) => Some(content.modified),
+            _ => cell.key.is_root_presence().then(|| Duration::from_micros(cell.dot.time.0)),
+        });
+        let may_set_deadline = |cell: &Cell| match &cell.payload {
+            Payload::Register(_) => self.register().is_some_and(|key| cell.key.is_same(key)),
+            payload => matches!(payload, Payload::Content(_)),
+        };
+        written.is_some_and(|written| written >= last_write)
+            && !(self.has_deadlines() && (!delta.floors.is_empty() || delta.puts.iter().any(may_set_deadline)))
     }
 
     /// The versions of an object expire together, when the last one would.
@@ -150,12 +192,12 @@ impl Expiry {
 
     /// The deadline of the map that these cells belong to.
     pub(crate) fn map_deadline(&self, cells: &[Cell]) -> Option<Duration> {
-        readable(self.register_value(cells)?)
+        readable(self.register_value(cells.iter())?)
     }
 
     /// The name and value of the map's deadline register, if it holds a deadline.
     pub(crate) fn deadline_register(&self, cells: &[Cell]) -> Option<(FieldName, Bytes)> {
-        let value = self.register_value(cells).filter(|value| readable(value).is_some())?;
+        let value = self.register_value(cells.iter()).filter(|value| readable(value).is_some())?;
         Some((self.register_field()?.clone(), value.clone()))
     }
 
@@ -163,9 +205,9 @@ impl Expiry {
         self.register()?.path.fields().first()
     }
 
-    fn register_value<'a>(&self, cells: &'a [Cell]) -> Option<&'a Bytes> {
+    fn register_value<'a>(&self, cells: impl Iterator<Item = &'a Cell>) -> Option<&'a Bytes> {
         let key = self.register()?;
-        let assignments = cells.iter().filter_map(|cell| match &cell.payload {
+        let assignments = cells.filter_map(|cell| match &cell.payload {
             Payload::Register(register) if cell.key.is_same(key) => Some(register),
             _ => None,
         });
@@ -204,13 +246,43 @@ impl Expiry {
 impl DeadlineField {
     fn new(name: &[u8], is_map: bool) -> Self {
         match name.strip_suffix(REGISTER_SUFFIX).filter(|_| is_map) {
-            Some(name) => Self::Register(CellKey {
-                path: paths::top_level(name, FieldKind::Register),
-                element: Element::Register,
-            }),
+            Some(name) => Self::register(name),
             None => Self::Metadata(Bytes::copy_from_slice(without_prefix(name))),
         }
     }
+
+    fn register(name: &[u8]) -> Self {
+        Self::Register(CellKey { path: paths::top_level(name, FieldKind::Register), element: Element::Register })
+    }
+}
+
+impl From<StoredField> for DeadlineField {
+    fn from(stored: StoredField) -> Self {
+        match stored {
+            StoredField::Register(name) => Self::register(&name),
+            StoredField::Metadata(name) => Self::Metadata(name),
+        }
+    }
+}
+
+impl From<DeadlineField> for StoredField {
+    fn from(field: DeadlineField) -> Self {
+        match field {
+            DeadlineField::Register(key) => {
+                Self::Register(key.path.fields().iter().flat_map(|it| it.name.clone()).collect())
+            }
+            DeadlineField::Metadata(name) => Self::Metadata(name),
+        }
+    }
+}
+
+/// When a data type with this presence at its root was last updated. An actor is replaced if its clock was far ahead, so
+/// its time does not count once its successor has written.
+#[inline]
+pub(crate) fn last_update(presence: impl Iterator<Item = Dot> + Clone) -> Option<Time> {
+    let is_current = |dot: &Dot| !presence.clone().any(|other| other.actor.succeeds(dot.actor));
+    let latest = presence.clone().max_by_key(|dot| dot.time)?;
+    if is_current(&latest) { Some(latest.time) } else { presence.clone().filter(is_current).map(|dot| dot.time).max() }
 }
 
 /// A stored value that cannot be parsed is no deadline.

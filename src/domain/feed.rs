@@ -11,6 +11,9 @@ use rpds::RedBlackTreeMapSync;
 use sha2::{Digest, Sha256};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::cell::Payload;
+use super::delta::Delta;
+use super::expiry_rules::Rules;
 use super::key::{BucketName, LEDGER_TYPE, ObjectName};
 use super::search::Catalog;
 
@@ -42,6 +45,38 @@ pub(crate) struct Feeds {
     pub(crate) catalog: Arc<Catalog>,
     /// The [`SEARCH_FEED`], while there is an index. Each attachment has an epoch of its own.
     pub(crate) search: Option<Feed>,
+    /// Stores learn of these together with the feeds.
+    pub(crate) expiry_rules: Arc<Rules>,
+}
+
+/// What an entry says about its write. Stores keep the numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Event {
+    /// A delete, or anything in an entry of 0.5.0 or earlier.
+    Other = 0,
+    /// The object existed afterwards.
+    Write = 1,
+    Expiry = 2,
+}
+
+impl Event {
+    pub(crate) fn of(delta: &Delta) -> Self {
+        match delta.puts.first().map(|cell| &cell.payload) {
+            Some(Payload::Content(content)) if content.deleted => Self::Other,
+            Some(_) => Self::Write,
+            None if delta.is_marked_as_expiry() => Self::Expiry,
+            None => Self::Other,
+        }
+    }
+
+    pub(crate) fn from_number(number: u8) -> Self {
+        [Self::Write, Self::Expiry].into_iter().find(|event| *event as u8 == number).unwrap_or(Self::Other)
+    }
+
+    /// What two entries of one object say together. Only a write can follow an expiry, but entries may be repeated.
+    pub(crate) fn then(self, later: Self) -> Self {
+        if (self, later) == (Self::Expiry, Self::Other) { self } else { later }
+    }
 }
 
 /// The feeds that have an entry for a write.

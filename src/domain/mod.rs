@@ -14,6 +14,7 @@ pub mod delta;
 pub(crate) mod divergence;
 pub mod dot;
 pub(crate) mod expiry;
+pub(crate) mod expiry_rules;
 pub(crate) mod feed;
 pub mod floor;
 pub mod hll;

@@ -5,13 +5,13 @@
 
 use std::time::Duration;
 
-use ahash::HashSet;
+use ahash::HashMap;
 use bytes::Bytes;
 use tokio::time::sleep;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Engine, EngineError, NamesRequest};
-use crate::domain::feed::{Cursor, Token, encode_bucket};
+use crate::domain::feed::{Cursor, Event, Token, encode_bucket};
 use crate::domain::key::{BucketName, ObjectName, separator};
 use crate::store::change_log::ChangeLog;
 use crate::support::budget::SMALL_BYTES_MAX;
@@ -52,11 +52,20 @@ pub(crate) enum Since {
     Token(Token),
 }
 
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Absence {
+    Deleted,
+    Expired,
+}
+
 /// Keys whose objects may have changed. None is there twice.
 pub(crate) struct Page {
     pub(crate) keys: Vec<Bytes>,
     /// The place after each key.
     pub(crate) cursors: Vec<Cursor>,
+    /// What the entries of each key say.
+    events: Vec<Event>,
+    can_expire: bool,
     next: Cursor,
     /// Whether the reader has not caught up yet.
     pub(crate) has_more: bool,
@@ -69,6 +78,15 @@ impl Page {
             (self.next, self.has_more) = (self.cursors[count - 1].clone(), true);
             self.keys.truncate(count);
             self.cursors.truncate(count);
+        }
+    }
+
+    /// How to report a key whose object does not exist. `None` if a later entry will tell why.
+    pub(crate) fn absence(&self, at: usize) -> Option<Absence> {
+        match self.events.get(at) {
+            Some(Event::Expiry) => Some(Absence::Expired),
+            Some(Event::Write) if self.can_expire => None,
+            _ => Some(Absence::Deleted),
         }
     }
 
@@ -153,9 +171,13 @@ impl ChangeFeed {
     /// # Errors
     /// When entries that the reader has not had are deleted.
     pub(crate) async fn page(&self, limit: usize, receipt: &mut Receipt) -> Result<Page, FeedError> {
-        let mut page = Page { keys: Vec::new(), cursors: Vec::new(), next: self.token.cursor.clone(), has_more: true };
+        let can_expire = self.engine.inner.expiry_in(&self.bucket).is_on();
+        let next = self.token.cursor.clone();
+        let mut page =
+            Page { keys: Vec::new(), cursors: Vec::new(), events: Vec::new(), can_expire, next, has_more: true };
         self.add_present(&mut page, limit, receipt).await?;
-        let mut known: HashSet<_> = page.keys.iter().cloned().collect();
+        page.events.resize(page.keys.len(), Event::Write);
+        let mut places: HashMap<Bytes, usize> = page.keys.iter().cloned().zip(0..).collect();
         for read in 0..READS_MAX {
             let is_full = page.keys.len() >= limit || page.bytes() >= SMALL_BYTES_MAX;
             if page.next.listed.is_some() || !page.has_more || (is_full && read > 0) {
@@ -165,11 +187,18 @@ impl ChangeFeed {
             let entries = self.engine.change_log()?.read(&self.bucket, page.next.position, count).await?;
             let entries = entries
                 .ok_or(FeedError::Gone("entries newer than the token have already been removed from the feed"))?;
-            for (position, key) in entries.keys {
+            for (position, key, event) in entries.keys {
                 let is_lost = fault::is_planted("feed_skips_entries") && position % 5 == 0;
-                if !is_lost && key.starts_with(&self.prefix) && known.insert(key.clone()) {
+                if is_lost || !key.starts_with(&self.prefix) {
+                    continue;
+                }
+                let at = *places.entry(key.clone()).or_insert(page.keys.len());
+                if let Some(earlier) = page.events.get_mut(at) {
+                    *earlier = earlier.then(event);
+                } else {
                     page.keys.push(key);
                     page.cursors.push(Cursor { position, listed: None });
+                    page.events.push(event);
                 }
             }
             (page.next.position, page.has_more) = (entries.next, entries.has_more);

@@ -2,12 +2,17 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use crate::domain::context::CausalContext;
 use crate::domain::dot::{ActorId, Dot, Time};
 use crate::store::{Grant, Store};
 use crate::support::receipt::StoreError;
+use crate::support::wall_clock::{self, ACTOR_LEAD_MAX};
+
+const LEAD_MAX_US: u64 = ACTOR_LEAD_MAX.as_micros() as u64;
+/// The start of 2025. A clock before that has not been set yet, so it does not show that issued times are ahead.
+const PLAUSIBLE_US: u64 = 1_735_689_600_000_000;
 
 /// Tells the time since 1970.
 pub(super) type WallClock = Arc<dyn Fn() -> Duration + Send + Sync>;
@@ -18,7 +23,7 @@ pub(super) struct HybridClock {
     store: Arc<dyn Store>,
     wall: WallClock,
     actor: AtomicU64,
-    /// The last time that was issued. It only rises, even when the actor changes.
+    /// The last time that was issued. It falls only when an actor that was far ahead is replaced.
     issued: AtomicU64,
     /// For later times than this, the clock needs another grant. The limit is in the middle of the current grant, so
     /// that the next one comes before this one is used up.
@@ -33,7 +38,7 @@ impl HybridClock {
     /// # Errors
     /// When the store grants no times.
     pub(super) fn new(store: Arc<dyn Store>) -> Result<Self, StoreError> {
-        Self::with_wall(store, Arc::new(wall_clock))
+        Self::with_wall(store, Arc::new(wall_clock::now))
     }
 
     /// The same with another wall clock than that of the system.
@@ -75,18 +80,21 @@ impl HybridClock {
         Dot { actor, time: Time(self.issued.load(Ordering::Acquire)) }
     }
 
-    /// Issues a dot that is later than all before it. This never waits.
+    /// Issues a dot that is later than all before it, unless its actor has replaced one that was far ahead. This never
+    /// waits.
     ///
     /// # Errors
     /// When the store grants no more times.
     pub(super) fn draw(&self) -> Result<Dot, StoreError> {
+        let mut has_asked = false;
         loop {
             let wall = self.now().0;
             // This is read before the grant and the actor. `go_on_as` depends on that.
             let issued = self.issued.load(Ordering::Acquire);
             let next = wall.max(issued + 1);
-            if next > self.asks_after.load(Ordering::Acquire) {
-                self.ask(next)?;
+            if next > self.asks_after.load(Ordering::Acquire) || (is_far_ahead(next, wall) && !has_asked) {
+                self.ask(wall)?;
+                has_asked = true;
                 continue;
             }
             let actor = ActorId(self.actor.load(Ordering::Acquire));
@@ -101,40 +109,48 @@ impl HybridClock {
         self.asks_after.store(0, Ordering::Release);
     }
 
-    /// Asks for a grant that reaches at least up to a time.
-    fn ask(&self, needed: u64) -> Result<(), StoreError> {
+    /// Asks for a grant that includes the next time.
+    fn ask(&self, wall: u64) -> Result<(), StoreError> {
         // After a panic in here, the next caller just asks again.
         let _asking = self.asking.lock().unwrap_or_else(PoisonError::into_inner);
-        if self.asks_after.load(Ordering::Acquire) >= needed {
-            return Ok(());
+        let mut needed = wall.max(self.issued.load(Ordering::Acquire) + 1);
+        let clocks = self.store.abilities().clocks.filter(|_| is_far_ahead(needed, wall));
+        match clocks {
+            Some(clocks) => clocks.replace_actor(Time(wall))?,
+            None if self.asks_after.load(Ordering::Acquire) >= needed => return Ok(()),
+            None => {}
         }
-        let Grant { actor, after, until } = self.store.grant(Time(needed))?;
+        let Grant { actor, after, until } = self.store.grant(Time(if clocks.is_some() { wall } else { needed }))?;
+        if clocks.is_some() && self.actor.load(Ordering::Acquire) != actor.0 {
+            let ahead_s = (needed - wall) / 1_000_000;
+            tracing::warn!(ahead_s, "earlier writes have times in the future, so the server continues as a new actor");
+            self.go_on_as(actor, |_| after.0);
+            needed = wall;
+        }
         if until.0 < needed {
             return Err(StoreError::NotGranted);
         }
         // Another server may have had the same actor in between.
         if self.actor.load(Ordering::Acquire) != actor.0 || self.issued.load(Ordering::Acquire) < after.0 {
-            self.go_on_as(actor, after);
+            self.go_on_as(actor, |issued| after.0.max(issued + 1));
         }
         self.asks_after.store(needed.midpoint(until.0), Ordering::Release);
         Ok(())
     }
 
     /// Changes the actor while other threads may draw dots. Each of them reads `issued` first, then the grant, and then
-    /// the actor. If `issued` rises here after they have read it, their own attempt to raise it fails, and they start
+    /// the actor. If `issued` changes here after they have read it, their own attempt to raise it fails, and they start
     /// again. If they read it later, they find no grant, and ask for one. So no dot has the time of one actor and the
     /// identity of the other.
-    fn go_on_as(&self, actor: ActorId, granted_after: Time) {
+    fn go_on_as(&self, actor: ActorId, next_issued: impl Fn(u64) -> u64) {
         self.asks_after.store(0, Ordering::Release);
-        let after = |issued: u64| Some(granted_after.0.max(issued + 1));
-        let _ = self.issued.fetch_update(Ordering::AcqRel, Ordering::Acquire, after);
+        let _ = self.issued.fetch_update(Ordering::AcqRel, Ordering::Acquire, |issued| Some(next_issued(issued)));
         self.actor.store(actor.0, Ordering::Release);
     }
 }
 
-/// The time on the wall clock, since 1970.
-pub(super) fn wall_clock() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+fn is_far_ahead(time_us: u64, wall_us: u64) -> bool {
+    time_us - wall_us > LEAD_MAX_US && wall_us > PLAUSIBLE_US
 }
 
 #[cfg(test)]

@@ -108,6 +108,7 @@ impl Engine {
         let level = options.level(&self.inner, &bucket.props).at_least_majority();
         let demand = self.inner.demand(level, nonzero(options.timeout));
         let expiry = self.inner.expiry(&bucket.props);
+        self.inner.check_clock(&expiry)?;
         let content = self.inner.open_expiring(name, &expiry, demand, receipt).await;
         let content = content.map_err(|error| options.failure(&bucket.props, error))?;
         options.check_confirmed(&bucket.props, &content.values)?;

@@ -48,7 +48,7 @@ mod update;
 mod watch;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::Duration;
 
 use self::clock::HybridClock;
@@ -77,7 +77,7 @@ use crate::support::telemetry::task::AbortOnDropHandle;
 pub use self::buckets::{BucketType, Buckets, CreateError, TypeError};
 pub(crate) use self::buckets::{CatalogChange, DeclaredType, SearchSettings};
 pub(crate) use self::buckets::{decode_bucket_record, is_initial_record, record_text};
-pub(crate) use self::changes::{ChangeFeed, FeedError, Page, Since};
+pub(crate) use self::changes::{Absence, ChangeFeed, FeedError, Page, Since};
 pub use self::datatypes::{DataTypeBucket, Fetched};
 pub use self::error::EngineError;
 pub use self::expiry::ExpiryOptions;
@@ -144,8 +144,6 @@ struct Inner {
     key_limits: KeyLimits,
     /// The number of expired objects that were removed.
     objects_expired: AtomicU64,
-    /// The earliest deadline that the sweep of buckets with a feed may not have seen, in Unix seconds.
-    soonest_deadline_s: AtomicU64,
     /// The expiry sweep holds a read lock while it removes an object.
     expiry_sweep: tokio::sync::RwLock<()>,
     removers: Arc<Removers>,
@@ -202,7 +200,7 @@ impl Engine {
             Measure::new(&metrics::STORE_WRITES, writes),
             Measure::new(&metrics::STORE_SYNCS, syncs),
             Measure::new(&metrics::TOMBSTONES_WAITING, self.reaper.as_ref().map_or(0, Reaper::waiting)),
-            Measure::new(&metrics::OBJECTS_EXPIRED, self.inner.objects_expired.load(Ordering::Relaxed)),
+            Measure::new(&metrics::OBJECTS_EXPIRED, self.inner.expired_count()),
         ]);
         measures.extend(
             self.inner.store.abilities().used_keys.map(|keys| Measure::new(&metrics::IDEMPOTENCY_KEYS, keys.count())),

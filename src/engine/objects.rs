@@ -147,6 +147,7 @@ impl Engine {
             inner.consult_datacenters(name).await?;
         }
         let expiry = inner.expiry(&props);
+        inner.check_clock(&expiry)?;
         let seen = inner.read_values(name, &expiry, demand, receipt).await;
         let seen = seen.map_err(|error| options.failure(&props, error))?;
         let seen = inner.unexpired(expiry.end(&seen.cells), seen);
@@ -186,6 +187,7 @@ impl Engine {
             self.inner.consult_datacenters(name).await?;
         }
         let expiry = self.inner.expiry(&props);
+        self.inner.check_clock(&expiry)?;
         let seen = self.inner.read_values(name, &expiry, demand, receipt).await?;
         let expires_at = expiry.end(&seen.cells);
         let view = self.view(name, &props, self.inner.unexpired(expires_at, seen), sink, demand, receipt).await?;

@@ -97,6 +97,7 @@ impl Engine {
             return self.look_expiring(name, Some(sink), receipt).await;
         }
         let expiry = self.inner.expiry(&props);
+        self.inner.check_clock(&expiry)?;
         let object = self.inner.open_expiring(name, &expiry, self.inner.majority_of(&props), receipt).await?;
         self.read_opened(name, (&props, &expiry), object, sink, receipt).await
     }

@@ -131,9 +131,6 @@ impl Engine {
         WriteOptions { n_val, ..options }.check(props)?;
         check_hooks(props)?;
         self.metadata_limits().check(MetadataSize::of(name, content, &indexes))?;
-        if !content.user_metadata.is_empty() {
-            self.inner.note_deadline(props, self.inner.expiry(props).check_content(content)?);
-        }
         content.indexes_unchecked = props.is_write_once();
         content.indexes = if content.indexes_unchecked {
             // Riak stores the word for a missing value here, as it does in metadata.
@@ -208,6 +205,9 @@ impl Change for PutChange {
         }
         let indexes = mem::take(&mut self.indexes);
         write.engine.check_put(write.name, write.props, &mut self.content, indexes, *write.options)?;
+        if !self.content.user_metadata.is_empty() {
+            super::expiry::note_deadline(&write.name.bucket, write.expiry.check_content(&self.content)?);
+        }
         self.metadata = MetadataSize::of(write.name, &self.content, &self.content.indexes);
         write.decode_context()
     }

@@ -12,7 +12,6 @@ use futures_util::future::OptionFuture;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::clock::wall_clock;
 use super::error::EngineError;
 use super::removers::Removers;
 use crate::domain::context::CausalContext;
@@ -21,6 +20,7 @@ use crate::store::pacing::RemovalPacer;
 use crate::support::join::join_all;
 use crate::support::receipt::{Cause, StoreError};
 use crate::support::telemetry::task;
+use crate::support::wall_clock;
 
 /// The number of objects whose tombstones are removed at the same time.
 const REMOVALS_MAX: usize = 64;
@@ -251,7 +251,7 @@ where
             for (name, context) in found {
                 // The time of a write is never before the wall clock. So no tombstone goes early.
                 let written_us = context.entries().iter().map(|(_, time)| time.0).max().unwrap_or_default();
-                if wall_clock().saturating_sub(Duration::from_micros(written_us)) >= self.waiting.delay {
+                if wall_clock::now().saturating_sub(Duration::from_micros(written_us)) >= self.waiting.delay {
                     due.push((name, context));
                 } else if !self.waiting.has(&name)
                     && self.waiting.add(&name, context)

@@ -35,11 +35,21 @@ impl Removers {
 
     /// Begins a job, once the disk has room and no fence is in the way. `None` if the store has failed for good.
     pub(super) async fn begin(&self) -> Option<RemovalPacer> {
+        self.store.abilities().unfenced().await;
+        self.begin_despite_fence().await
+    }
+
+    pub(super) async fn begin_despite_fence(&self) -> Option<RemovalPacer> {
         self.takes_writes().await.then(|| RemovalPacer::begin(self.written()))
     }
 
     /// Ends a piece of a job, and waits until the next one may begin.
     pub(super) async fn rest(&self, pacer: &mut RemovalPacer, removed: usize, kept: usize) {
+        self.rest_despite_fence(pacer, removed, kept).await;
+        self.store.abilities().unfenced().await;
+    }
+
+    pub(super) async fn rest_despite_fence(&self, pacer: &mut RemovalPacer, removed: usize, kept: usize) {
         pacer.end_piece(removed, kept, self.written());
         tokio::task::yield_now().await;
         while self.takes_writes().await
@@ -51,7 +61,6 @@ impl Removers {
     }
 
     async fn takes_writes(&self) -> bool {
-        self.store.abilities().unfenced().await;
         loop {
             match self.store.failure() {
                 Some(failure) if failure.is_disk_full() => sleep(FULL_DISK_INTERVAL).await,

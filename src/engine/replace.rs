@@ -34,6 +34,8 @@ pub(crate) struct CheckedReplacement {
     is_continued: bool,
     /// When the new value expires, if that does not depend on the time of the import.
     end: Option<Duration>,
+    /// Whether its deadline field has a value that is no deadline, and is ignored.
+    pub(crate) has_invalid_deadline: bool,
     pub(crate) condition: ReplaceCondition,
 }
 
@@ -79,8 +81,10 @@ impl Engine {
             )?;
         }
         let expiry = self.inner.expiry(&props);
-        let deadline = operation.as_ref().map_or(Ok(None), |operation| expiry.check_operation(operation))?;
-        self.inner.note_deadline(&props, deadline);
+        // An export may contain such a value, because the bucket can get its deadline field after the write.
+        let deadline = operation.as_ref().map_or(Ok(None), |operation| expiry.check_operation(operation));
+        let has_invalid_deadline = deadline.is_err() || siblings.iter().any(|it| expiry.check_content(it).is_err());
+        let deadline = deadline.unwrap_or_default();
         let mut writes = Vec::new();
         if let Some(operation) = operation {
             let bucket = self.data_type_bucket(&name.bucket)?;
@@ -105,7 +109,15 @@ impl Engine {
         // The version that lives longest comes first, so that the object does not expire between two writes.
         writes.sort_by_key(|write| Reverse(expiry.end_of_import(iter::once(version(write))).unwrap_or(Duration::MAX)));
         let end = expiry.end_of_import(writes.iter().map(version));
-        Ok(CheckedReplacement { name, props, writes, is_continued, end, condition: ReplaceCondition::Always })
+        Ok(CheckedReplacement {
+            name,
+            props,
+            writes,
+            is_continued,
+            end,
+            has_invalid_deadline,
+            condition: ReplaceCondition::Always,
+        })
     }
 
     /// The dots with which the pieces of a data type keep the time of its last update. They are those of a new actor,
@@ -127,8 +139,9 @@ impl Engine {
         checked: CheckedReplacement,
         receipt: &mut Receipt,
     ) -> Result<Replaced, EngineError> {
-        let CheckedReplacement { name, props, writes, is_continued, end, mut condition } = checked;
+        let CheckedReplacement { name, props, writes, is_continued, end, mut condition, .. } = checked;
         let (inner, expiry) = (&self.inner, self.inner.expiry(&props));
+        inner.check_clock(&expiry)?;
         let demand = Demand { is_conditional: condition != ReplaceCondition::Always, ..inner.majority_of(&props) };
         if let Some(datacenters) = self.datacenters().filter(|_| !is_continued && props.keeps_siblings()) {
             datacenters.fetch_replaced(&name, None, demand).await?;

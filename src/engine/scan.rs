@@ -97,6 +97,7 @@ impl Scan {
             let view = self.engine.view_of(&name, &props, &values, CausalContext::new());
             let now = self.expiry_at.unwrap_or(now);
             let expiry = inner.expiry(&props);
+            inner.check_clock(&expiry)?;
             if !view.is_deleted() && expiry.end(&values).is_none_or(|end| now <= end) {
                 let deadline = expiry.deadline_register(values.all());
                 let expires = expiry.ttl.is_some() && deadline.is_none();

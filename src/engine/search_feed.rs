@@ -92,7 +92,7 @@ impl SearchFeed<'_> {
         let Some(entries) = self.log.read(&SEARCH_FEED, after, limit).await? else { return Ok(None) };
         let is_sound = |name: &ObjectName| !(fault::is_planted("damaged_search_entry") && name.key == "damaged");
         let objects =
-            entries.keys.into_iter().map(|(position, key)| Some((position, searched_object(key).filter(is_sound)?)));
+            entries.keys.into_iter().map(|(position, key, _)| Some((position, searched_object(key).filter(is_sound)?)));
         let objects = objects.collect::<Option<_>>().ok_or(StoreError::Damaged { what: "change feed entries" })?;
         Ok(Some(Written { objects, next: entries.next, has_more: entries.has_more }))
     }
@@ -139,6 +139,7 @@ impl SearchFeed<'_> {
         let inner = &self.engine.inner;
         let props = inner.buckets.props(&name.bucket).ok_or(EngineError::NoSuchType)?;
         let expiry = inner.expiry(&props);
+        inner.check_clock(&expiry)?;
         let OpenObject { values, pages } =
             inner.open_expiring(name, &expiry, inner.majority_of(&props), receipt).await?;
         let end = expiry.end(&values);

@@ -63,7 +63,6 @@ impl Engine {
             expire_after_default: expiry.after_default,
             key_limits,
             objects_expired: AtomicU64::new(0),
-            soonest_deadline_s: AtomicU64::new(u64::MAX),
             expiry_sweep: ().into(),
             watched: Default::default(),
         });

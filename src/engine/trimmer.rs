@@ -9,6 +9,7 @@ use tokio::time::{Instant, timeout_at};
 use super::Inner;
 use crate::support::receipt::StoreError;
 use crate::support::telemetry::task::{self, AbortOnDropHandle};
+use crate::support::wall_clock;
 
 // The pause between two trims is a quarter of the shortest retention, within these bounds.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -25,7 +26,9 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
         let Some(log) = inner.store.abilities().change_log else { return };
         let pause =
             inner.buckets.feeds().all().map(|feed| feed.retention / 4).fold(PAUSE_MAX, Duration::min).max(PAUSE_MIN);
-        if last.elapsed() >= pause {
+        if !wall_clock::unconfirmed_lead().is_zero() {
+            last = Instant::now();
+        } else if last.elapsed() >= pause {
             match log.trim().await {
                 Ok(()) => {}
                 Err(error @ StoreError::Damaged { .. }) => {

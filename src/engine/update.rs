@@ -169,7 +169,7 @@ impl Change for UpdateChange<'_> {
             write.engine.check_consistency()?;
         }
         if write.expiry.register().is_some() {
-            inner.note_deadline(write.props, write.expiry.check_operation(&self.operation)?);
+            super::expiry::note_deadline(&write.name.bucket, write.expiry.check_operation(&self.operation)?);
         }
         write.decode_context()?;
         if self.guarantees.checks_dotted_names {

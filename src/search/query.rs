@@ -6,7 +6,7 @@
 use std::io::{self, Write};
 use std::mem;
 use std::sync::Arc;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use super::error::SearchError;
 use super::handle::Search;
@@ -15,6 +15,7 @@ use crate::search::solr::request::Dialect;
 use crate::search::solr::{Answer, QueryError, Request};
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::request::Severity;
+use crate::support::wall_clock;
 
 const MIB: usize = 1024 * 1024;
 /// The memory for the work of a query, and again for its worded answer.
@@ -99,7 +100,8 @@ impl Search {
         work: impl Fn(&Index, &Request, Limits) -> Result<(usize, T), IndexError> + Send + Sync + 'static,
     ) -> Result<T, SearchError> {
         self.index(index).ok_or(SearchError::NoIndex)?;
-        let mut request = Request::parse(parameters, UNIX_EPOCH.elapsed().unwrap_or_default())?;
+        self.shared.engine.check_clock()?;
+        let mut request = Request::parse(parameters, wall_clock::now())?;
         request.dialect = dialect;
         if request.is_consistent {
             self.wait_for_writes(index).await?;

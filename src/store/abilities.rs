@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::change_log::ChangeLog;
+use super::expiry_queue::ExpiryQueue;
 use super::fence::{Entered, Fence};
 use super::maps::MapDelta;
 use super::used_keys::UsedKeys;
@@ -26,6 +27,8 @@ use crate::support::receipt::{Receipt, StoreError};
 pub(crate) struct Abilities<'a> {
     pub(crate) ages: Option<&'a dyn Ages>,
     pub(crate) deadlines: Option<&'a dyn Deadlines>,
+    pub(crate) expiry_queue: Option<&'a dyn ExpiryQueue>,
+    pub(crate) clocks: Option<&'a dyn Clocks>,
     pub(crate) shared_records: Option<&'a dyn SharedRecords>,
     pub(crate) recovery: Option<&'a dyn Recovery>,
     pub(crate) used_keys: Option<&'a dyn UsedKeys>,
@@ -61,6 +64,18 @@ impl<'a> Abilities<'a> {
             fence.opened().await;
         }
     }
+}
+
+/// Helps a server to cope with a wrong clock.
+pub(crate) trait Clocks: Sync {
+    /// Whether the clock agrees with those of the store, if the store has any.
+    fn has_right_time(&self) -> bool;
+
+    /// Asks for grants of another actor, because the times of the current one are far ahead of `now`.
+    ///
+    /// # Errors
+    /// When the store takes no writes.
+    fn replace_actor(&self, now: Time) -> Result<(), StoreError>;
 }
 
 /// Needs space on the disk of the data directory.

@@ -1,6 +1,6 @@
 //! The ability to note which objects of a bucket are written, for [its feed](crate::domain::feed).
 //!
-//! An entry is only a key. A read of its object after the entry was read shows that write, or a later state.
+//! An entry is only a key and the kind of its write. A read of its object after the entry was read shows that write, or a later state.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,13 +9,14 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use super::StoreFuture;
-use crate::domain::feed::{Feeds, Position};
+use crate::domain::feed::{Event, Feeds, Position};
 use crate::domain::key::BucketName;
 use crate::support::budget::SMALL_BYTES_MAX;
 use crate::support::receipt::StoreError;
 
 pub(crate) trait ChangeLog: Sync {
-    /// From now on, each write to these buckets has an entry, which is durable if the write is.
+    /// From now on, each write to these buckets has an entry, which is durable if the write is. The same holds for
+    /// the [expiry queue](super::expiry_queue) and its rules.
     fn set_feeds(&self, feeds: Arc<Feeds>);
 
     /// Whether a server writes that makes no entries.
@@ -51,7 +52,7 @@ pub(crate) trait ChangeLog: Sync {
 
 /// Entries in the order of their positions. They are small together, except for the last one.
 pub(crate) struct Entries {
-    pub(crate) keys: Vec<(Position, Bytes)>,
+    pub(crate) keys: Vec<(Position, Bytes, Event)>,
     /// There are no others up to this, and never will be.
     pub(crate) next: Position,
     pub(crate) has_more: bool,
@@ -65,12 +66,12 @@ impl Entries {
     }
 
     /// Adds an entry, or ends before it. Returns whether it had room.
-    pub(super) fn push(&mut self, position: Position, key: &[u8]) -> bool {
+    pub(super) fn push(&mut self, position: Position, key: &[u8], event: Event) -> bool {
         if self.keys.len() >= self.limit || self.bytes >= SMALL_BYTES_MAX {
             self.end_before(position);
         } else {
             self.bytes += key.len();
-            self.keys.push((position, Bytes::copy_from_slice(key)));
+            self.keys.push((position, Bytes::copy_from_slice(key), event));
         }
         !self.has_more
     }

@@ -56,6 +56,7 @@ pub(crate) mod change_log;
 mod datacenter_report;
 pub mod embedded;
 mod encoding;
+pub(crate) mod expiry_queue;
 mod fence;
 mod grant;
 pub(crate) mod map_copies;
@@ -93,7 +94,7 @@ use crate::support::receipt::Receipt;
 use crate::support::telemetry::measure::Measure;
 
 pub(crate) use self::abilities::{
-    Abilities, Ages, BulkLoad, DatacenterStatus, Deadlines, Disk, OtherDatacenters, PreparedClaim, Recovery,
+    Abilities, Ages, BulkLoad, Clocks, DatacenterStatus, Deadlines, Disk, OtherDatacenters, PreparedClaim, Recovery,
     Replication, ResolveRace, Scan, SharedRecords,
 };
 pub(crate) use self::backoff::Backoff;

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::domain::atomix::PartitionSet;
+use crate::domain::expiry_rules::RULE_RECORDS;
 
 // These belong to the data.
 /// Bucket types.
@@ -34,6 +35,8 @@ pub(crate) const RESTORE: &str = "restore";
 pub(crate) const STANDBY: &str = "standby_of_archive";
 /// A random u64, which a repair and a restore into Cassandra change. It ends the tokens of all change feeds.
 pub(crate) const HISTORY: &str = "history";
+/// How often a data directory has replaced its actor, as a u64.
+pub(crate) const ACTOR_GENERATION: &str = "actor_generation";
 
 /// A new value for the record [`HISTORY`].
 pub(crate) fn new_history() -> Bytes {
@@ -42,9 +45,9 @@ pub(crate) fn new_history() -> Bytes {
 
 /// Whether a backup and a restore copy a record.
 pub(crate) fn is_dumped(name: &[u8]) -> bool {
-    let own =
-        [MAP_PARTITIONS, MAP_RETENTION, MAP_STANDBYS, MAP_COPY, MAP_GROUP, MAP_LEFT_OUT, RESTORE, STANDBY, HISTORY];
-    !own.iter().any(|own| name.starts_with(own.as_bytes()))
+    let of_maps = [MAP_PARTITIONS, MAP_RETENTION, MAP_STANDBYS, MAP_COPY, MAP_GROUP, MAP_LEFT_OUT];
+    let others = [RESTORE, STANDBY, HISTORY, ACTOR_GENERATION, RULE_RECORDS];
+    !of_maps.iter().chain(&others).any(|own| name.starts_with(own.as_bytes()))
 }
 
 /// Whether the change of a record is taken from an archive.

@@ -179,11 +179,35 @@ fn the_property_applies_to_stored_maps_and_reaches_search_and_the_feed() {
     wait_until("the feed reports the removal", || {
         let page = client.get(&format!("{MAPS}/changes?since={token}"));
         token = page["next"].as_str().unwrap().to_owned();
-        page["changes"].as_array().unwrap().contains(&json!({ "key": "past", "deleted": true }))
+        page["changes"].as_array().unwrap().contains(&json!({ "key": "past", "deleted": true, "expired": true }))
     });
     set_props(&server, "maps/b", json!({ "expire_at_field": "" }));
     assert_eq!(client.refused("GET", &format!("{MAPS}/changes?since={token}"), ""), "410 gone");
     assert_eq!(client.get(&key("maps", "future"))["expires_at"], Json::Null);
+}
+
+#[test]
+fn a_feed_tells_expiries_from_deletes() {
+    let mut server = start();
+    let client = &mut Client::of(&server);
+    set_props(&server, "maps/b", json!({ "changes_retention_ms": "1h" }));
+    let mut token = client.get(&format!("{MAPS}/changes?since=now"))["next"].as_str().unwrap().to_owned();
+    client.write("POST", &key("maps", "expired"), until("1970-01-01T00:00:00Z"));
+    client.write("POST", &key("maps", "deleted"), until(FUTURE));
+    client.write("DELETE", &key("maps", "deleted"), Json::Null);
+    let mut absences = Vec::new();
+    wait_until("the feed reports the expiry", || {
+        // With one entry per page, the entry of a write cannot be combined with that of its object's removal.
+        let page = client.get(&format!("{MAPS}/changes?since={token}&limit=1"));
+        token = page["next"].as_str().unwrap().to_owned();
+        absences.extend(page["changes"].as_array().unwrap().iter().cloned());
+        page["more"] == false && absences.iter().any(|change| change["key"] == "expired")
+    });
+    absences.sort_by_key(|change| change["key"].to_string());
+    absences.dedup();
+    let expired = json!({ "key": "expired", "deleted": true, "expired": true });
+    assert_eq!(absences, [json!({ "key": "deleted", "deleted": true }), expired]);
+    assert!(format!("{:?}", server.warnings()).contains("a deadline before September 2001"));
 }
 
 #[test]
@@ -202,8 +226,14 @@ fn an_import_goes_by_deadlines_before_ages() {
         server.ombak(&["import", "jsonl", file.to_str().unwrap()])
     };
     assert!(import(&[("existing", PAST), ("future", FUTURE), ("old", "")]).status.success());
-    assert!(text(&import(&[("invalid", "30m")]).stderr).contains("looks like a duration"));
     assert_eq!(exported_keys(&server, &[]), ["existing", "future"]);
+    set_props(&server, "maps/b", json!({ "expire_after_ms": 0 }));
+    let invalid = import(&[("invalid", "30m")]);
+    assert!(
+        invalid.status.success() && text(&invalid.stderr).contains("1 object with an invalid value"),
+        "{invalid:?}"
+    );
+    assert_eq!(Client::of(&server).get(&key("maps", "invalid"))["value"], json!({ "until_register": "30m" }));
     // The deadline comes first, so that it is in the first line of a large map.
     let export = server.printed(&["export"]);
     assert!(export.contains(&format!(r#""value":{{"until_register":"{FUTURE}","n_counter":1}}"#)), "{export}");

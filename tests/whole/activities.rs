@@ -10,7 +10,7 @@ use crate::conductor::End;
 use crate::disk;
 use crate::jobs::{
     Job, administration, batches, changes, consistent, copies, deadlines, import, monitors, parts, properties, queries,
-    queues, readers, sales, search, space, watches,
+    queues, readers, removals, sales, search, space, watches,
 };
 use crate::ledger::{Family, Rhythm, TIMED};
 use crate::model::{MIB, Shape};
@@ -134,6 +134,7 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
         entry("sales", Job(job(2000, sales::race)), ""),
         entry("transfers", Job(job(2000, sales::transfer)), ""),
         entry("deadlines", Job(job(1000, deadlines::outlive)), ""),
+        entry("removals", Job(job(0, removals::remove)), ""),
         entry("administration", Job(job(3000, administration::administer)), "ombak security"),
 
         entry("backup", Job(job(seldom, copies::backup)), "ombak backup, ombak restore"),

@@ -97,6 +97,13 @@ fn a_search_index_that_skips_entries_is_found() {
     expect_found("search_skips_entries", "search");
 }
 
+#[test]
+#[cfg(debug_assertions)]
+fn missing_entries_of_the_expiry_queue_are_found() {
+    expect_found("write_omits_expiry_entry", "removals");
+    expect_found("rebuild_omits_expiry_entries", "removals");
+}
+
 /// Only a debug build has planted faults. Every assertion that the fault can trigger must include "differs" in its
 /// message.
 #[cfg(debug_assertions)]

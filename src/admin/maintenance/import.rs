@@ -48,7 +48,7 @@ pub enum ImportCommand {
 
 impl ImportCommand {
     pub(crate) async fn run(&self, settings: &Settings) -> Result<Outcome, CliError> {
-        let Counts { objects, expired, existing } = match self {
+        let Counts { objects, expired, existing, invalid_deadlines } = match self {
             Self::Jsonl { file, only_missing, reset_ttl } => {
                 jsonl(file, ImportOptions { only_missing: *only_missing, reset_ttl: *reset_ttl }, settings).await?
             }
@@ -58,12 +58,17 @@ impl ImportCommand {
         if existing > 0 {
             text += &format!("Skipped {} that already existed\n", objects_text(existing));
         }
-        let warning = (expired > 0).then(|| {
+        let skipped = (expired > 0).then(|| {
             format!(
                 "skipped {} that had expired: use --reset-ttl to restart TTLs, or edit the deadlines",
                 objects_text(expired)
             )
         });
+        let kept = (invalid_deadlines > 0).then(|| {
+            let objects = objects_text(invalid_deadlines);
+            format!("imported {objects} with an invalid value in the deadline field, which is ignored")
+        });
+        let warning = skipped.into_iter().chain(kept).reduce(|first, second| format!("{first}; {second}"));
         Ok(Outcome { warning, ..Outcome::done(text) })
     }
 }

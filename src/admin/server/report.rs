@@ -18,6 +18,7 @@ use crate::support::telemetry::measure::Measure;
 use crate::support::telemetry::metrics;
 use crate::support::telemetry::report::Report;
 use crate::support::tls::TlsServer;
+use crate::support::wall_clock;
 
 /// The parts of the server that have metrics.
 pub(super) struct Parts {
@@ -55,6 +56,8 @@ impl Parts {
                 .notices()
                 .into_iter()
                 .chain(datacenter_notices(&engine))
+                .chain(wall_clock::notice())
+                .chain(engine.expiry_notice())
                 .chain(search.iter().flat_map(Search::notices))
                 .collect()
         });
@@ -80,6 +83,7 @@ impl Parts {
         measures.extend(self.engine.datacenters().into_iter().flat_map(|it| it.status().measures()));
         let has_conflict = self.engine.has_datacenter_conflict();
         measures.extend(has_conflict.map(|it| Measure::new(&metrics::CASSANDRA_DATACENTER_CONFLICT, it)));
+        measures.push(wall_clock::measure());
         measures.extend(self.budget.measures());
         measures.extend(self.feeds.measures());
         measures.extend(self.archive.measures());

@@ -99,7 +99,12 @@ impl History {
     /// The complete bases, the oldest first.
     pub(super) async fn bases(&self) -> Result<Vec<Point>, ArchiveError> {
         let mut bases = self.list(BASES, None, |key, _| Point::parse(key.split_once('/')?.1)).await?;
-        bases.dyn_sort_by_key(|base| (base.time, base.position));
+        let listed = bases.clone();
+        bases.dyn_sort_by_key(|base| {
+            // A base from a clock that was ahead precedes those that were made after the correction.
+            let later = listed.iter().take_while(|_| base.time.is_in_future()).filter(|it| it.position > base.position);
+            (later.map(|it| it.time).fold(base.time, Moment::min), base.position)
+        });
         Ok(bases)
     }
 

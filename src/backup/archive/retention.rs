@@ -26,6 +26,7 @@ pub(super) async fn prune(
     retention: Duration,
     mut withdrawn: Option<(Moment, u64)>,
 ) -> Result<Option<(Moment, u64)>, ArchiveError> {
+    withdrawn.iter_mut().for_each(|(since, _)| *since = Moment::now().min(*since));
     let bases = history.bases().await?;
     let (old, kept) = bases.split_at(count_obsolete(history, &bases, retention).await?);
     let Some(first_kept) = kept.iter().map(|base| base.position).min() else { return Ok(withdrawn) };
@@ -146,8 +147,11 @@ async fn is_intact(history: &History, base: Point) -> Result<bool, ArchiveError>
 
 /// The number of base backups that no restore needs.
 async fn count_obsolete(history: &History, bases: &[Point], retention: Duration) -> Result<usize, ArchiveError> {
-    // The oldest point in time within the retention needs the last base backup before it.
-    let mut first = bases.iter().rposition(|base| base.time.age() >= retention).unwrap_or(0);
+    // The oldest point in time within the retention needs the last base backup before it. An old base that follows a
+    // younger one was dated by a clock that was behind.
+    let is_old = |base: &Point| base.time.age() >= retention;
+    let leading = bases.iter().take_while(|base| is_old(base) || base.time.is_in_future()).count();
+    let mut first = bases.iter().take(leading).rposition(is_old).unwrap_or(0);
     if first == 0 {
         return Ok(0);
     }

@@ -8,6 +8,7 @@ use chrono::{DateTime, SecondsFormat};
 use serde::{Deserialize, Serialize};
 
 use crate::domain::dot::Time;
+use crate::support::wall_clock;
 
 /// Microseconds since 1970, by the clock of the server that has written the archive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -17,7 +18,7 @@ impl Moment {
     pub(super) const MAX: Self = Self(u64::MAX);
 
     pub(crate) fn now() -> Self {
-        Self::of(SystemTime::now())
+        Self::of(wall_clock::system_time())
     }
 
     pub(super) fn of(time: SystemTime) -> Self {
@@ -38,7 +39,7 @@ impl Moment {
 
     /// Whether this is later than now, by more than the clocks of two hosts usually differ.
     pub(super) fn is_in_future(self) -> bool {
-        self.since(Self::now()) > Duration::from_secs(10)
+        self.since(Self::now()) > wall_clock::JUMP_MIN
     }
 
     /// The age for people, such as `3m 2s`.

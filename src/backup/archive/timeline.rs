@@ -25,7 +25,8 @@ pub(super) async fn history_at<'a>(
     let ancestry: Vec<_> = tree.ancestry(tree.last_archived(current)).collect();
     let mut is_inherited = false;
     for &node in &ancestry {
-        if node.record.began <= time {
+        let has_base = || node.folder.bases.iter().any(|base| base.time <= time);
+        if node.record.began <= time || (node.record.began.is_in_future() && has_base()) {
             return if is_inherited { Ok(Some(node)) } else { follow_successors(tree, node, time).map(Some) };
         }
         is_inherited = node.record.parent.is_some_and(|branch| time <= branch.point.time);

@@ -21,12 +21,12 @@ use bytes::Bytes;
 use tokio::sync::watch;
 
 use self::partitions::{Inner, Mutated, Mutation, brought_bytes};
-use super::clock::wall_clock;
 use crate::domain::atomix::{Condition, MapEntry, MapKey, MapName, Partition, Partitions, Versioned};
 use crate::store::maps::MapStore;
 use crate::support::receipt::{Receipt, StoreError};
 use crate::support::telemetry::measure::Measure;
 use crate::support::telemetry::{metrics, task, work};
+use crate::support::wall_clock;
 
 pub use self::error::MapError;
 pub use self::feed::StandbyMark;
@@ -46,7 +46,7 @@ impl Maps {
     /// # Errors
     /// [`MapError::OtherPartitions`], or when the store cannot be read.
     pub async fn start(store: Arc<dyn MapStore>, options: MapOptions) -> Result<Self, MapError> {
-        let wall_ms = u64::try_from(wall_clock().as_millis()).unwrap_or(u64::MAX);
+        let wall_ms = u64::try_from(wall_clock::now().as_millis()).unwrap_or(u64::MAX);
         let inner = Arc::new(Inner::load(store, options, wall_ms).await?);
         expiry::start(&inner);
         synced::start(&inner);

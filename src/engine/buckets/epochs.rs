@@ -35,7 +35,8 @@ impl Known {
     /// Works out the feeds, and tells the store. Nobody else may see this state before that. If only one bucket has changed,
     /// the cost does not depend on the other buckets.
     pub(super) fn publish_feeds(&mut self, store: &dyn Store, only: Option<&BucketName>) {
-        let mut feeds = Feeds { version: self.version, ..Feeds::clone(&self.feeds) };
+        let mut feeds =
+            Feeds { version: self.version, expiry_rules: self.expiry_rules.clone(), ..Feeds::clone(&self.feeds) };
         if let Some(bucket) = only {
             Arc::make_mut(&mut feeds.catalog).generation += 1;
             self.update_bucket(&mut feeds, bucket);

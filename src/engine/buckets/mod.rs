@@ -3,6 +3,7 @@
 
 mod creation;
 mod epochs;
+mod expiry_rules;
 mod inheritance;
 mod ready_made;
 mod records;
@@ -105,7 +106,8 @@ const RELOAD_PAUSE: Duration = Duration::from_secs(1);
 const OLD_WRITERS: &str = "this property cannot be set while a server is running an earlier release, because the \
     change feed would miss that server's writes: upgrade all servers first";
 const OLD_SERVERS: &str = "expire_at_field cannot be set while a server is running an earlier release, because that \
-    server would ignore the deadlines: upgrade all servers first";
+    server would ignore the deadlines: upgrade all servers first. If such a server has crashed, free its slot with \
+    `ombak cassandra slots --retire`";
 
 impl Shared {
     fn known(&self) -> RwLockReadGuard<'_, Known> {
@@ -329,15 +331,6 @@ impl Buckets {
     /// Tells the properties of each bucket as they are now, whatever changes later.
     pub(super) fn frozen(&self) -> FrozenProps {
         FrozenProps { known: Box::new(self.shared.known().clone()), default_props: self.default_props.clone() }
-    }
-
-    /// The properties of all active types, and of all buckets that have their own, each with the name of the type.
-    pub(super) fn all_props(&self) -> Vec<(Bytes, Arc<BucketProps>)> {
-        let known = self.shared.known();
-        let types = known.types.iter().filter(|(_, record)| record.active).map(|(name, record)| (name, &record.props));
-        let buckets = known.buckets.iter().map(|(name, entry)| (&name.bucket_type, &entry.props));
-        let default = (Bytes::from_static(DEFAULT_TYPE), self.default_props.clone());
-        types.chain(buckets).map(|(name, props)| (name.clone(), props.clone())).chain([default]).collect()
     }
 
     pub(super) fn feeds(&self) -> Arc<Feeds> {

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::ready_made::looks_ready_made;
+use crate::domain::expiry_rules::Rules;
 use crate::domain::feed::Feeds;
 use crate::domain::key::{BucketName, DEFAULT_TYPE};
 use crate::domain::printable;
@@ -139,6 +140,7 @@ pub(super) struct Known {
     pub(super) search: SearchSettings,
     /// The record [`records::HISTORY`].
     pub(super) history: u64,
+    pub(super) expiry_rules: Arc<Rules>,
     /// What follows from all this.
     pub(super) feeds: Arc<Feeds>,
 }
@@ -288,7 +290,8 @@ impl Known {
     pub(super) async fn load(store: &dyn Store) -> Result<Self, EngineError> {
         let Records { version, records } = store.records().await?;
         let history = records::find(&records, records::HISTORY).map_or(0, |history| xxh3_64(history));
-        let mut known = Self { version, history, ..Self::default() };
+        let expiry_rules = Arc::new(Rules::of_records(&records));
+        let mut known = Self { version, history, expiry_rules, ..Self::default() };
         for (key, value) in records {
             if let Some((change, epochs)) = Change::of_record(&key, &value)? {
                 known.take_in(change, epochs);

@@ -14,6 +14,7 @@ use super::idempotency::Once;
 use super::large::Turn;
 use super::reads::unhurried;
 use super::{EngineError, SyncOnDrop};
+use crate::domain::expiry::Expiry;
 use crate::domain::precondition::Unmet;
 use crate::domain::quorum::Level;
 use crate::domain::selection::{LiveCells, Selection};
@@ -45,7 +46,7 @@ pub(super) struct Coordinator<'a> {
     replication: Option<Box<dyn Replication + 'a>>,
     /// Whether the lock is released right after the commit, because even a read can wait for other datacenters.
     unlocks_early: bool,
-    /// Set while a map's deadline is checked in the update's own read, which saves a separate read.
+    /// Set while the object's end is checked in the update's own read, which saves a separate read.
     assumes_alive: bool,
 }
 
@@ -85,7 +86,7 @@ impl<'a> Coordinator<'a> {
             if let Some(datacenters) = datacenters {
                 Box::pin(self.prepare_remote(write, datacenters)).await?;
             }
-            self.assumes_alive = write.kind.is_update() && write.expiry.register().is_some();
+            self.assumes_alive = write.kind.is_update() && write.expiry.is_on();
             loop {
                 let turn = self.lock(write, change.size()).await?;
                 if write.consistency.is_some() && Box::pin(is_late(write, receipt)).await? {
@@ -143,6 +144,7 @@ impl<'a> Coordinator<'a> {
         let bytes = size.content_bytes.saturating_add(size.names_bytes);
         if self.assumes_alive || !write.expiry.is_on() {
             self.permit = Some(inner.bare_permit(write.name, bytes, write.demand).await?);
+            inner.check_clock(&write.expiry)?;
             return Ok(turn);
         }
         let mut permit = inner.permit(write.name, write.props, bytes, write.demand).await?;
@@ -156,8 +158,8 @@ impl<'a> Coordinator<'a> {
         Ok(turn)
     }
 
-    /// Reads the object, resolves the change and commits its delta. Returns `None` without resolving the change if a map
-    /// that was assumed to be alive may have expired.
+    /// Reads the object, resolves the change and commits its delta. Returns `None` without resolving the change if an
+    /// object that was assumed to be alive may have expired.
     async fn commit(
         &mut self,
         write: &Write<'a>,
@@ -167,7 +169,7 @@ impl<'a> Coordinator<'a> {
         let Write { engine, name, props, demand, .. } = *write;
         self.sync = engine.inner.sync_on_write(props, write.guarantees.sync_on_write, receipt);
         let mut selections = change.selections(write);
-        if write.kind.is_update() && write.expiry.has_deadlines() {
+        if self.assumes_alive || (write.kind.is_update() && write.expiry.has_deadlines()) {
             select_end(write, &mut selections);
         }
         let mut ending = None;
@@ -254,9 +256,8 @@ async fn is_late(write: &Write<'_>, receipt: &mut Receipt) -> Result<bool, Engin
 
 /// Adds the cells that [`may_have_expired`] needs.
 fn select_end(write: &Write<'_>, selections: &mut Vec<Selection>) {
-    let Some(register) = write.expiry.register() else { return };
-    let values = if write.expiry.ttl.is_some() { Selection::values() } else { Vec::new() };
-    for selection in values.into_iter().chain([Selection::Key(register.clone())]) {
+    let values = if ends_by_register(&write.expiry) { Vec::new() } else { Selection::values() };
+    for selection in values.into_iter().chain(write.expiry.register().cloned().map(Selection::Key)) {
         if let Err(at) = selections.binary_search(&selection) {
             selections.insert(at, selection);
         }
@@ -264,6 +265,10 @@ fn select_end(write: &Write<'_>, selections: &mut Vec<Selection>) {
 }
 
 /// Without a TTL, the register alone shows that a map is alive.
+fn ends_by_register(expiry: &Expiry) -> bool {
+    expiry.ttl.is_none() && expiry.register().is_some()
+}
+
 fn may_have_expired(Write { engine, expiry, .. }: &Write<'_>, seen: &LiveCells) -> bool {
-    engine.inner.has_passed(if expiry.ttl.is_some() { expiry.end(seen) } else { expiry.map_deadline(seen.all()) })
+    engine.inner.has_passed(if ends_by_register(expiry) { expiry.map_deadline(seen.all()) } else { expiry.end(seen) })
 }

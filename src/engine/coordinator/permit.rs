@@ -8,6 +8,7 @@ use crate::domain::dot::Time;
 use crate::domain::expiry::Expiry;
 use crate::domain::key::ObjectName;
 use crate::domain::props::BucketProps;
+use crate::engine::expiry::Removal;
 use crate::engine::object_locks::ObjectLock;
 use crate::engine::{EngineError, Inner};
 use crate::store::write_budget::WritePermit;
@@ -88,6 +89,7 @@ impl Inner {
         if !expiry.is_on() {
             return Ok(permit);
         }
+        self.check_clock(&expiry)?;
         // An update would vanish with an expired map that stays, and a new sibling would revive an expired value.
         let must_remove = demand.is_conditional || (expiry.has_deadlines() && props.keeps_siblings());
         // The future is large, and most writes do not need it.
@@ -98,7 +100,8 @@ impl Inner {
             let may_wait = demand.is_conditional || self.store.abilities().datacenters.is_none();
             let is_conditional = may_wait && self.must_claim_to_remove(&expiry);
             let mut removal = Demand { is_conditional, ..demand };
-            while !self.remove_expired(name, (&expiry, Duration::ZERO), consulted, removal).await? {
+            while self.remove_expired(name, (&expiry, Duration::ZERO), consulted, removal).await? == Removal::Undecided
+            {
                 drop(permit);
                 consulted = self.clock.now();
                 let outcome = self.consult_datacenters(name).await;
@@ -114,7 +117,8 @@ impl Inner {
                 }
                 if removal.is_conditional && !demand.is_conditional {
                     // The request that had the previous turn may have removed the map.
-                    if self.remove_expired(name, (&expiry, Duration::ZERO), Time::default(), demand).await? {
+                    let repeated = self.remove_expired(name, (&expiry, Duration::ZERO), Time::default(), demand);
+                    if repeated.await? != Removal::Undecided {
                         break;
                     }
                     permit = self.claim_for_removal(permit, name, &expiry, demand).await?;

@@ -63,6 +63,7 @@ impl Inner {
         expiry: &Expiry,
         receipt: &mut Receipt,
     ) -> Result<bool, StoreError> {
+        self.check_clock(expiry)?;
         let now = self.clock.wall();
         Ok(self
             .lifetime(name, expiry, self.majority_in(&name.bucket), receipt)
@@ -82,6 +83,7 @@ impl Inner {
         if !expiry.is_on() {
             return Ok(results);
         }
+        self.check_clock(expiry)?;
         let are_alive = match self.store.abilities().ages {
             Some(ages) => {
                 let now = self.clock.wall();
@@ -107,6 +109,7 @@ impl Inner {
         if !expiry.is_on() {
             return Ok(postings);
         }
+        self.check_clock(expiry)?;
         let now = self.clock.wall();
         let proves_alive = |written| !expiry.has_deadlines() && expiry.by_ttl(written).is_alive(now);
         let mut is_alive: Vec<_> = times.into_iter().map(|time| time.is_some_and(proves_alive)).collect();

@@ -1,13 +1,15 @@
 //! Makes expired objects count as absent. Readers pass over them, and a writer removes them before it looks.
 
 pub(super) mod ages;
+mod checks;
 pub(super) mod expirer;
+mod rebuild;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::clock::{WallClock, wall_clock};
+use super::clock::WallClock;
 use super::{Engine, EngineError, Inner};
 use crate::domain::delta::Delta;
 use crate::domain::dot::Time;
@@ -15,8 +17,21 @@ use crate::domain::expiry::{self, Expiry};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::props::BucketProps;
 use crate::domain::selection::LiveCells;
+use crate::domain::{deadline, object, printable};
 use crate::store::{Demand, ObjectState, Seen};
-use crate::support::receipt::{Receipt, StoreError};
+use crate::support::receipt::{Cause, Receipt, StoreError};
+use crate::support::telemetry::health::Notice;
+use crate::support::telemetry::refused;
+use crate::support::wall_clock;
+
+/// The outcome of an attempt to remove an expired object.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Removal {
+    Gone,
+    Alive,
+    /// The object has expired here, but may have been renewed elsewhere.
+    Undecided,
+}
 
 /// How an engine lets objects expire. By default, only the properties of a bucket make them.
 #[derive(Clone)]
@@ -24,7 +39,7 @@ use crate::support::receipt::{Receipt, StoreError};
 pub struct ExpiryOptions {
     /// The age after which objects expire if their bucket lacks the property `expire_after_ms`. Zero means never.
     pub after_default: Duration,
-    /// Whether a task searches for expired objects, and removes them.
+    /// Whether a task removes expired objects.
     pub sweeps: bool,
     /// Tells the time since 1970, for new writes and for ages.
     pub wall_clock: WallClock,
@@ -32,7 +47,7 @@ pub struct ExpiryOptions {
 
 impl Default for ExpiryOptions {
     fn default() -> Self {
-        Self { after_default: Duration::ZERO, sweeps: true, wall_clock: Arc::new(wall_clock) }
+        Self { after_default: Duration::ZERO, sweeps: true, wall_clock: Arc::new(wall_clock::now) }
     }
 }
 
@@ -45,6 +60,23 @@ impl Engine {
     /// The sweep removes no object until the result is dropped.
     pub(crate) async fn pause_expiry_sweep(&self) -> impl Send + Sync + '_ {
         self.inner.expiry_sweep.write().await
+    }
+
+    /// Like [`Inner::check_clock`], for a request that may concern any bucket.
+    pub(crate) fn check_clock(&self) -> Result<(), EngineError> {
+        if self.inner.has_reliable_clock() {
+            return Ok(());
+        }
+        Ok(self.inner.buckets.expiry_rules().all().try_for_each(|rule| self.inner.check_clock(&rule.policy.expiry))?)
+    }
+
+    /// Reports a server that ignores deadlines, if any bucket has them.
+    pub(crate) fn expiry_notice(&self) -> Option<Notice> {
+        self.inner.store.abilities().expiry_queue.filter(|queue| queue.has_old_server())?;
+        self.inner.buckets.expiry_rules().all().find(|rule| rule.policy.expiry.has_deadlines())?;
+        let problem = "it serves and updates expired objects: find it with `ombak cassandra slots`, and stop it";
+        let text = "ignored by a server with an earlier release".to_owned();
+        Some(Notice { name: "deadlines".to_owned(), text, problem: Some(problem.to_owned()) })
     }
 
     /// The last moment at which an object is alive, since 1970. `None` if it never expires or does not exist.
@@ -81,15 +113,19 @@ impl Inner {
         self.has_passed(expiry.end(cells))
     }
 
-    /// Tells the sweep about a new deadline, if a feed or an index waits for the removal.
-    pub(super) fn note_deadline(&self, props: &BucketProps, deadline: Option<Duration>) {
-        if let Some(deadline) = deadline.filter(|_| self.reports_removals(props)) {
-            self.soonest_deadline_s.fetch_min(deadline.as_secs(), Ordering::Relaxed);
-        }
+    fn has_reliable_clock(&self) -> bool {
+        !wall_clock::is_in_doubt() && self.store.abilities().clocks.is_none_or(|clocks| clocks.has_right_time())
     }
 
-    fn reports_removals(&self, props: &BucketProps) -> bool {
-        props.changes_retention().is_some() || self.buckets.is_attached(props)
+    /// Refuses a request for objects that can expire while the server knows that its clock may be wrong. The read of a
+    /// write's result must not call this, because the error says that nothing was written.
+    #[inline]
+    pub(super) fn check_clock(&self, expiry: &Expiry) -> Result<(), StoreError> {
+        if !expiry.is_on() || self.has_reliable_clock() { Ok(()) } else { Err(Cause::WrongClock.error()) }
+    }
+
+    pub(super) fn expired_count(&self) -> u64 {
+        self.objects_expired.load(Ordering::Relaxed)
     }
 
     /// The result of a read, or nothing if `end` has passed.
@@ -105,6 +141,7 @@ impl Inner {
         receipt: &mut Receipt,
     ) -> Result<(ObjectState, Option<Duration>), StoreError> {
         let expiry = self.expiry(props);
+        self.check_clock(&expiry)?;
         // An inspection lacks registers and the metadata of large values. The deadline is read first, because a later
         // read could find a new object in the place of an expired one.
         let by_deadline =
@@ -116,43 +153,59 @@ impl Inner {
         Ok(if has_passed { (ObjectState { values: Seen::default(), ..state }, None) } else { (state, end) })
     }
 
-    /// Removes an object if it has been expired for longer than `margin`. The caller holds a permit for it. Returns
-    /// `false` instead if another datacenter could have renewed the object since the caller `consulted` it.
+    /// Removes an object if it has been expired for longer than `margin`. The caller holds a permit for it. The
+    /// object stays if another datacenter could have renewed the object since the caller `consulted` it.
     pub(super) async fn remove_expired(
         &self,
         name: &ObjectName,
         (expiry, margin): (&Expiry, Duration),
         consulted: Time,
         demand: Demand,
-    ) -> Result<bool, EngineError> {
+    ) -> Result<Removal, EngineError> {
         // What is removed depends on what was read, so both must meet.
         let demand = Demand { level: demand.level.at_least_majority(), ..demand };
         // Where an age costs less than the object, it comes first.
         if self.store.abilities().ages.is_some() {
-            let lifetime = self.lifetime(name, expiry, demand, &mut Receipt::default()).await?;
-            if lifetime.is_none_or(|it| it.is_alive(self.clock.wall().saturating_sub(margin))) {
-                return Ok(true);
+            match self.lifetime(name, expiry, demand, &mut Receipt::default()).await? {
+                None => return Ok(Removal::Gone),
+                Some(it) if it.is_alive(self.clock.wall().saturating_sub(margin)) => return Ok(Removal::Alive),
+                Some(_) => {}
             }
         }
         // A datacenter that has missed a shortened deadline can extend it at any later time, so it must be consulted.
         let complete_until = self.store.abilities().datacenters.map(|datacenters| datacenters.complete_until(name));
         let known_until = complete_until.map(|time| if expiry.register().is_some() { Time(0) } else { time });
-        let mut is_certain = true;
+        let mut removal = Removal::Gone;
         let resolve = |seen: LiveCells| {
-            let expired = expiry.lifetime(&seen).filter(|it| !it.is_alive(self.clock.wall().saturating_sub(margin)));
-            let Some(renewable_until) = expired.and_then(|it| it.renewable_until()) else { return Ok(None) };
+            let Some(lifetime) = expiry.lifetime(&seen) else { return Ok(None) };
+            let is_alive = lifetime.is_alive(self.clock.wall().saturating_sub(margin));
+            let Some(renewable_until) = lifetime.renewable_until().filter(|_| !is_alive) else {
+                removal = Removal::Alive;
+                return Ok(None);
+            };
             let cutoff = |time: Time| Duration::from_micros(time.0).saturating_sub(margin);
-            is_certain = known_until.is_none_or(|time| cutoff(time) > renewable_until)
-                || expired.is_some_and(|it| !it.is_alive(cutoff(consulted)));
-            if !is_certain {
+            if known_until.is_some_and(|time| cutoff(time) <= renewable_until) && lifetime.is_alive(cutoff(consulted)) {
+                removal = Removal::Undecided;
                 return Ok(None);
             }
-            Ok(Some(Delta { dot: self.clock.draw()?, puts: Vec::new(), floors: expiry::floors_over(&seen) }))
+            let mut delta = Delta { dot: self.clock.draw()?, puts: Vec::new(), floors: expiry::floors_over(&seen) };
+            if object::exists(&seen) {
+                delta.mark_as_expiry();
+            }
+            Ok(Some(delta))
         };
         // The object is gone with this write or without it, and no later write is durable before it.
         if self.update(name, expiry.selections(), demand, &mut Receipt::default(), resolve).await? {
             self.objects_expired.fetch_add(1, Ordering::Relaxed);
         }
-        Ok(is_certain)
+        Ok(removal)
+    }
+}
+
+/// Warns about a deadline that a client has probably not meant.
+#[inline]
+pub(super) fn note_deadline(bucket: &BucketName, deadline: Option<Duration>) {
+    if deadline.is_some_and(deadline::is_ancient) {
+        refused::ancient_deadline(&printable::line([&bucket.bucket_type[..], b"/", &bucket.bucket].concat()));
     }
 }

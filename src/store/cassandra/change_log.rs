@@ -11,7 +11,8 @@ use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::change_rows::{self as rows, BUCKET_SHARDS, ENTRY_SHARDS, minute_of, position_at, start_of, time_at};
-use super::database::{Row, Slice};
+use super::database::{Mutation, Row, Slice};
+use super::expiry_queue::SharedQueue;
 use super::lease::Feature;
 use super::reads::Reader;
 use super::records::RecordKeeper;
@@ -19,7 +20,8 @@ use super::requests::{Effort, Merged, READ_TIME, Requests, Stream};
 use super::rows::section;
 use super::sections::CHANGES;
 use crate::domain::dot::Time;
-use crate::domain::feed::{BucketId, Feeds, InFeeds, Position, bucket_id, take_bucket};
+use crate::domain::expiry_rules::Rule;
+use crate::domain::feed::{BucketId, Event, Feeds, InFeeds, Position, bucket_id, take_bucket};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::store::StoreFuture;
 use crate::store::change_log::{ChangeLog, Entries};
@@ -38,7 +40,16 @@ const LISTED_MAX: usize = 100_000;
 pub(super) struct SharedLog {
     reader: Arc<Reader>,
     records: Arc<RecordKeeper>,
+    pub(super) expiry_queue: SharedQueue,
     state: Mutex<State>,
+}
+
+#[derive(Default)]
+pub(super) struct Duties {
+    pub(super) feeds: InFeeds,
+    pub(super) expiry_rule: Option<Arc<Rule>>,
+    /// Must be written if this server may have missed a change of the rules.
+    pub(super) expiry_gap: Option<Mutation>,
 }
 
 struct State {
@@ -55,7 +66,7 @@ struct State {
 impl SharedLog {
     pub(super) fn new(reader: Arc<Reader>, records: Arc<RecordKeeper>) -> Self {
         let state = State { feeds: None, confirmed: None, began: HashMap::new(), listed: HashSet::new() };
-        Self { reader, records, state: Mutex::new(state) }
+        Self { expiry_queue: SharedQueue::new(reader.clone()), reader, records, state: Mutex::new(state) }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -77,12 +88,20 @@ impl SharedLog {
         if self.reader.leases.has_right_time() { Ok(horizon) } else { Err(StoreError::NotGranted) }
     }
 
-    /// The feeds in which a write that has its time already needs an entry.
-    pub(super) fn covers(&self, bucket: &BucketName) -> InFeeds {
-        let State { feeds: Some(feeds), confirmed, .. } = &mut *self.state() else { return InFeeds::default() };
+    /// What a write needs besides its object. The write has its `time` already.
+    pub(super) fn duties(&self, bucket: &BucketName, time: Time) -> Duties {
+        let State { feeds: Some(feeds), confirmed, .. } = &mut *self.state() else { return Duties::default() };
         *confirmed = self.records.last_held(feeds.version).or(*confirmed);
         let is_stale = confirmed.is_none_or(|confirmed| confirmed.elapsed() > TRUSTED_FOR);
-        if is_stale { InFeeds { bucket: true, search: true } } else { feeds.covering(bucket) }
+        Duties {
+            feeds: if is_stale { InFeeds { bucket: true, search: true } } else { feeds.covering(bucket) },
+            expiry_rule: feeds.expiry_rules.of(bucket).cloned(),
+            expiry_gap: is_stale.then(|| self.expiry_queue.gap(feeds.expiry_rules.latest, time)),
+        }
+    }
+
+    pub(super) fn expiry_rule(&self, bucket: &BucketName) -> Option<Arc<Rule>> {
+        self.state().feeds.as_ref()?.expiry_rules.of(bucket).cloned()
     }
 
     /// Writes the entries of a write. `effort` must end within one write deadline after `time`.
@@ -90,22 +109,23 @@ impl SharedLog {
         &self,
         name: &ObjectName,
         feeds: InFeeds,
+        event: Event,
         time: Time,
         effort: Effort,
     ) -> Result<(), StoreError> {
         let entries: Vec<_> = feeds.entries(name).collect();
-        try_join_all(entries.iter().map(|entry| self.append_one(entry, time, effort))).await.map(drop)
+        try_join_all(entries.iter().map(|entry| self.append_one(entry, event, time, effort))).await.map(drop)
     }
 
     /// Writes new entries for an earlier write, which readers may have passed before it became visible.
-    pub(super) async fn append_now(&self, name: &ObjectName, feeds: InFeeds) -> Result<(), StoreError> {
+    pub(super) async fn append_now(&self, name: &ObjectName, feeds: InFeeds, event: Event) -> Result<(), StoreError> {
         let effort = self.requests().quorum_within(self.reader.bounds.write_deadline);
-        self.append(name, feeds, self.requests().clock.wall(), effort).await
+        self.append(name, feeds, event, self.requests().clock.wall(), effort).await
     }
 
-    async fn append_one(&self, name: &ObjectName, time: Time, effort: Effort) -> Result<(), StoreError> {
+    async fn append_one(&self, name: &ObjectName, event: Event, time: Time, effort: Effort) -> Result<(), StoreError> {
         let id = bucket_id(&name.bucket);
-        let mut mutations = vec![rows::put_entry(&id, &name.key, time)];
+        let mut mutations = vec![rows::put_entry(&id, &name.key, event, time)];
         if !self.state().listed.contains(&(id, minute_of(time))) {
             mutations.extend(rows::put_minute(&name.bucket, &id, time));
         }
@@ -143,9 +163,9 @@ impl SharedLog {
             let mut shards = Merged::new((0..ENTRY_SHARDS).map(shard).collect(), rows::number_of);
             while let found @ [_, ..] = &shards.next(self.requests(), self.effort()).await?[..] {
                 let mut found: Vec<_> =
-                    found.iter().map(rows::entry_of).filter(|(position, _)| *position > after).collect();
+                    found.iter().map(rows::entry_of).filter(|(position, ..)| *position > after).collect();
                 found.dyn_sort();
-                if !found.into_iter().all(|(position, key)| entries.push(position, key)) {
+                if !found.into_iter().all(|(position, key, event)| entries.push(position, key, event)) {
                     return Ok(entries);
                 }
             }
@@ -182,6 +202,7 @@ impl SharedLog {
 
 impl ChangeLog for SharedLog {
     fn set_feeds(&self, feeds: Arc<Feeds>) {
+        self.expiry_queue.set_rules(&feeds.expiry_rules);
         let mut state = self.state();
         let now = Instant::now();
         state.began = feeds.all().map(|feed| (feed.epoch, *state.began.get(&feed.epoch).unwrap_or(&now))).collect();

@@ -10,7 +10,7 @@ use super::database::{Change, Mutation, Part, Partition, Row, Slice};
 use super::rows::{own_partition, section};
 use super::sections::CHANGES;
 use crate::domain::dot::Time;
-use crate::domain::feed::{BucketId, Position, encode_bucket};
+use crate::domain::feed::{BucketId, Event, Position, encode_bucket};
 use crate::domain::key::BucketName;
 
 pub(super) const ENTRY_SHARDS: u8 = 4;
@@ -41,10 +41,11 @@ pub(super) fn number_of(row: &Row) -> u64 {
     if let [_, Part::Number(number), _] = row.key[..] { number.cast_unsigned() } else { 0 }
 }
 
-/// The position and the key of an entry.
-pub(super) fn entry_of(row: &Row) -> (Position, &[u8]) {
-    let key = row.columns[0].as_ref().map_or(&[][..], |column| &column.value);
-    (position_at(Time(number_of(row))) | Position::from(xxh3_64(key)), key)
+/// The position, the key and the event of an entry.
+pub(super) fn entry_of(row: &Row) -> (Position, &[u8], Event) {
+    let [key, event] = row.columns.each_ref().map(|column| column.as_ref().map_or(&[][..], |column| &column.value));
+    let event = Event::from_number(event.first().copied().unwrap_or_default());
+    (position_at(Time(number_of(row))) | Position::from(xxh3_64(key)), key, event)
 }
 
 pub(super) fn entries(id: &BucketId, minute: u64, shard: u8) -> Partition {
@@ -71,26 +72,27 @@ pub(super) fn trimmed_row() -> Slice {
     Slice::of(vec![Part::Number(CHANGES), Part::Number(TRIMMED)])
 }
 
-pub(super) fn put_entry(id: &BucketId, key: &Bytes, time: Time) -> Mutation {
+pub(super) fn put_entry(id: &BucketId, key: &Bytes, event: Event, time: Time) -> Mutation {
     let hash = xxh3_64(key);
-    put(entries(id, minute_of(time), hash as u8), (time.0.cast_signed(), &hash.to_be_bytes()), key.clone(), time)
+    let columns = [Some(key.clone()), (event != Event::Other).then(|| vec![event as u8].into())];
+    put(entries(id, minute_of(time), hash as u8), (time.0.cast_signed(), &hash.to_be_bytes()), columns, time)
 }
 
 /// The rows by which readers and trims find the entries of a minute.
 pub(super) fn put_minute(bucket: &BucketName, id: &BucketId, time: Time) -> [Mutation; 2] {
     [
-        put(minutes(id), (minute_of(time).cast_signed(), &[]), Bytes::from_static(&[1]), time),
-        put(buckets(id[0]), (0, id), encode_bucket(bucket).into(), time),
+        put(minutes(id), (minute_of(time).cast_signed(), &[]), [Some(Bytes::from_static(&[1])), None], time),
+        put(buckets(id[0]), (0, id), [Some(encode_bucket(bucket).into()), None], time),
     ]
 }
 
 pub(super) fn put_trimmed(id: &BucketId, before: Time) -> Mutation {
-    put(minutes(id), (TRIMMED, &[]), Bytes::from_static(&[1]), before)
+    put(minutes(id), (TRIMMED, &[]), [Some(Bytes::from_static(&[1])), None], before)
 }
 
-fn put(partition: Partition, (number, place): (i64, &[u8]), value: Bytes, time: Time) -> Mutation {
+fn put(partition: Partition, (number, place): (i64, &[u8]), columns: [Option<Bytes>; 2], time: Time) -> Mutation {
     let row = vec![Part::Number(CHANGES), Part::Number(number), Part::Blob(Bytes::copy_from_slice(place))];
-    Mutation { partition, changes: vec![Change::Put { row, columns: [Some(value), None], time }] }
+    Mutation { partition, changes: vec![Change::Put { row, columns, time }] }
 }
 
 pub(super) fn delete(partition: Partition, rows: Slice, time: Time) -> Mutation {

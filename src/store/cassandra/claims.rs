@@ -17,13 +17,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::clock::Clock;
 use super::database::Database;
+use super::lease::LeaseOptions;
 use crate::domain::key::ObjectName;
 use crate::support::receipt::StoreError;
 use crate::support::telemetry::task;
 
-/// A server relies on its claim for this time. The database deletes the claim ten seconds later.
-const RELIED_ON: Duration = Duration::from_secs(20);
-/// The longest deadline of a write under a claim. The rest of that time is for the read before it.
+/// The bounds of the time for which a server relies on its claim.
+const RELIED_ON: [Duration; 2] = [Duration::from_secs(3), Duration::from_secs(20)];
+/// The longest deadline of a write under a claim, in any release.
 pub(super) const WRITE_TIME_MAX: Duration = Duration::from_secs(10);
 /// The first pause before a claim is tried again, and the longest.
 const PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(100)];
@@ -38,6 +39,9 @@ pub(super) struct Claims {
     clock: Arc<dyn Clock>,
     /// A number that identifies this process.
     holder: u128,
+    relied_on: Duration,
+    /// After this time, the database deletes a claim.
+    lifetime: Duration,
     made: AtomicU64,
     /// The granted claims that are being released. Each token is cancelled when its release ends.
     releasing: Mutex<HashMap<Bytes, CancellationToken>>,
@@ -79,9 +83,29 @@ pub(super) struct Claim {
 }
 
 impl Claims {
-    pub(super) fn new(database: Arc<dyn Database>, clock: Arc<dyn Clock>, holder: u128) -> Arc<Self> {
+    pub(super) fn new(database: Arc<dyn Database>, clock: Arc<dyn Clock>, options: LeaseOptions) -> Arc<Self> {
+        // The database counts whole seconds, by the clocks of its nodes.
+        let margin = Duration::from_secs(1) + options.clock_skew_max * 4;
+        // A lease is renewed after a fifth of its length. So the claim of a crashed server ends no later than its lease.
+        let relied_on = (options.length * 4 / 5).saturating_sub(margin).clamp(RELIED_ON[0], RELIED_ON[1]);
         let (made, releasing, released, prepared) = Default::default();
-        Arc::new(Self { database, clock, holder, made, releasing, released, prepared })
+        let holder = options.holder;
+        Arc::new(Self {
+            database,
+            clock,
+            holder,
+            relied_on,
+            lifetime: relied_on + margin,
+            made,
+            releasing,
+            released,
+            prepared,
+        })
+    }
+
+    /// The longest deadline of a write under a claim. The rest of the claim's time is for the read before it.
+    pub(super) fn write_time_max(&self) -> Duration {
+        self.relied_on / 2
     }
 
     pub(super) fn prepare(&self, name: ObjectName, claim: Claim) -> Prepared<'_> {
@@ -132,7 +156,7 @@ impl Claims {
                 // An earlier attempt may have succeeded although its answer was lost. This attempt then finds out.
                 let was_uncertain = claim.asked.is_some();
                 let asked = *claim.asked.get_or_insert(self.clock.passed());
-                match self.database.claim(&claim.claimed, holder).await {
+                match self.database.claim_for(&claim.claimed, holder, self.lifetime).await {
                     Ok(true) => {
                         claim.turn_began = turn_began.or(Some(asked));
                         return Ok(claim);
@@ -155,7 +179,7 @@ impl Claims {
         for attempt in 1..=RELEASE_ATTEMPTS {
             let Err(error) = self.database.give_up(claimed, holder).await else { return };
             if attempt == RELEASE_ATTEMPTS {
-                tracing::warn!(%error, "cannot unlock an object; conditional writes to it may fail for up to 30 s");
+                tracing::warn!(%error, time = ?self.lifetime, "cannot unlock an object; writes to it may fail for a time");
             }
             sleep(PAUSES[1]).await;
         }
@@ -175,7 +199,7 @@ fn id_of(name: &ObjectName) -> Bytes {
 impl Claim {
     /// Whether the claim is valid for that much longer.
     pub(super) fn lasts(&self, longer: Duration) -> bool {
-        self.asked.is_some_and(|asked| self.claims.clock.passed() + longer < asked + RELIED_ON)
+        self.asked.is_some_and(|asked| self.claims.clock.passed() + longer < asked + self.claims.relied_on)
     }
 }
 

@@ -12,6 +12,7 @@ use super::database::{ClockReading, Database, DatabaseError};
 use crate::support::sorting::DynSort;
 use crate::support::telemetry::measure::Measure;
 use crate::support::telemetry::metrics;
+use crate::support::wall_clock;
 
 /// How often the nodes are asked in a row, while none of their answers tells the time exactly.
 const ATTEMPTS_MAX: usize = 5;
@@ -53,7 +54,7 @@ impl ClockCheck {
 
     /// If two servers are this close to the same nodes, they are close enough to each other.
     pub(super) fn is_right(&self) -> bool {
-        self.behind_us().abs() <= micros(self.skew_max * 2 / 5)
+        self.behind_us().abs() <= micros(self.skew_max * 2 / 5) && !wall_clock::is_in_doubt()
     }
 
     /// Asks the nodes for their time.

@@ -367,6 +367,12 @@ pub trait Database: Send + Sync + 'static {
     /// Claims an identifier for a holder, for at most half a minute. Returns whether the holder has it now.
     fn claim<'a>(&'a self, claimed: &'a Bytes, holder: u128) -> Answer<'a, bool>;
 
+    /// The same for at most `lifetime`, which is rounded up to seconds.
+    #[doc(hidden)]
+    fn claim_for<'a>(&'a self, claimed: &'a Bytes, holder: u128, _lifetime: Duration) -> Answer<'a, bool> {
+        self.claim(claimed, holder)
+    }
+
     /// Whether an identifier appears to be claimed. This runs no transaction, so the answer may be out of date.
     #[doc(hidden)]
     fn appears_claimed<'a>(&'a self, _claimed: &'a Bytes) -> Answer<'a, bool> {

@@ -10,14 +10,17 @@ use std::time::Duration;
 
 use super::clock::{Clock, later, until};
 use super::clock_check::ClockCheck;
-use super::database::{Database, DatabaseError, Replicas, Slot};
+use super::database::{Change, Consistency, Database, DatabaseError, Replicas, Slot};
+use super::expiry_rows::{self, Kind, QueueId, put_time};
 use super::precautions::{Precaution, Precautions};
+use super::requests::READ_TIME;
 use super::write_order::Flights;
 use crate::domain::dot::{ActorId, Dot, Time};
-use crate::store::Grant;
+use crate::store::{Clocks, Grant};
 use crate::support::receipt::StoreError;
 use crate::support::telemetry::measure::Measure;
 use crate::support::telemetry::metrics;
+use crate::support::wall_clock::ACTOR_LEAD_MAX;
 
 /// In the last part of a lease, a server begins no writes. This is the divisor of the lease's length.
 const LAST_PART: u32 = 15;
@@ -38,15 +41,35 @@ pub(super) enum Feature {
     Deadlines = 64,
 }
 
-/// A server that journals its writes for other datacenters sets slot versions to multiples of this. Other servers add one.
+/// A server that journals its writes for other datacenters sets slot versions to multiples of this.
 pub(super) const JOURNALING_STEP: u64 = 1 << 20;
+/// A server that writes to the expiry queue raises slot versions by this. Releases up to 0.5.0 add one, or
+/// [`JOURNALING_STEP`].
+const VERSION_STEP: u64 = 1 << 32;
 
 /// How often a change of this server's slot is sent if its own earlier changes keep arriving first.
 const CHANGE_ATTEMPTS_MAX: usize = 3;
 
 /// The version that a slot gets when this server changes it.
 pub(super) fn next_version(database: &dyn Database, version: u64) -> u64 {
-    (version + 1).next_multiple_of(if database.topology().is_some() { JOURNALING_STEP } else { 1 })
+    (version + 1).next_multiple_of(VERSION_STEP) + version_remainder(database)
+}
+
+fn version_remainder(database: &dyn Database) -> u64 {
+    if database.topology().is_some() { 0 } else { JOURNALING_STEP / 2 }
+}
+
+/// The state that the expiry queue must record if the last holder of a slot did not write to it.
+pub(super) fn traces_of(database: &dyn Database, slot: &Slot) -> Vec<Change> {
+    let is_foreign = slot.holder != Some(RETIRED) && slot.version % VERSION_STEP != version_remainder(database);
+    let gap = is_foreign.then(|| put_time(Kind::Gap, 0, slot.bound));
+    let old_server = lacks(slot, Feature::Deadlines).then(|| put_time(Kind::OldServer, 0, slot.bound));
+    gap.into_iter().chain(old_server).collect()
+}
+
+/// Whether a server without a feature has taken a slot, and has not released it.
+fn lacks(slot: &Slot, feature: Feature) -> bool {
+    slot.holder.is_some_and(|holder| holder != RETIRED && (holder ^ HOLDER_PREFIX).leading_zeros() < feature as u32)
 }
 
 /// The settings for leases.
@@ -181,13 +204,18 @@ impl Leases {
             // With a wrong clock, the server does not know which leases have ended.
             return Err(DatabaseError::Refused { reason: "the clock is out of sync".to_owned() });
         }
-        if let Some(lease) = self.lasting(Duration::ZERO)
+        if let Some(lease) = self.lasting(Duration::ZERO).filter(|lease| !self.is_far_ahead(lease.bound))
             && self.renew(lease, flights.sent()).await?
         {
             return Ok(());
         }
         *self.lease() = None;
         self.take(flights).await
+    }
+
+    /// Whether a time was reached while the clocks of the whole cluster were far ahead.
+    fn is_far_ahead(&self, time: Time) -> bool {
+        until(self.clock.wall(), time) > self.options.length + ACTOR_LEAD_MAX
     }
 
     /// Renews the lease. Returns whether the slot still belongs to this server.
@@ -250,8 +278,14 @@ impl Leases {
                 let skew = if takes(Precaution::LeaseIsOver) { self.options.clock_skew_max } else { Duration::ZERO };
                 later(slot.bound, skew)
             };
-            if before.as_ref().is_some_and(|slot| slot.holder.is_some() && wall <= ends(slot)) {
+            let is_held = |slot: &Slot| slot.holder.is_some() && wall <= ends(slot);
+            if before.as_ref().is_some_and(|slot| is_held(slot) || self.is_far_ahead(slot.bound)) {
                 continue;
+            }
+            let traces: Vec<_> = before.iter().flat_map(|slot| traces_of(&*self.database, slot)).collect();
+            if !traces.is_empty() {
+                let mutation = expiry_rows::state_mutation(QueueId::of(&*self.database), traces);
+                self.database.write(&mutation, Consistency::Quorum, READ_TIME).await?;
             }
             let (actor, version, issued) = match &before {
                 Some(slot) => (slot.actor, slot.version, slot.bound),
@@ -268,6 +302,10 @@ impl Leases {
                 let lease = Lease { number, actor, version: slot.version, after, bound: slot.bound, asked };
                 // This must come first. It says that the outcome of all writes of the previous holder is known.
                 flights.send(after);
+                if self.is_far_ahead(flights.sent().max(Time(self.drawn.load(Ordering::Acquire)))) {
+                    flights.rewind(after);
+                    self.drawn.store(0, Ordering::Release);
+                }
                 *self.lease() = Some(lease);
                 return Ok(());
             }
@@ -283,13 +321,26 @@ impl Leases {
 
     /// Whether a server without this feature has a lease in this datacenter.
     pub(super) async fn has_old_holders(&self, feature: Feature) -> Result<bool, DatabaseError> {
+        Ok(self.local_slots().await?.iter().any(|slot| self.is_held_without(slot, feature)))
+    }
+
+    async fn local_slots(&self) -> Result<Vec<Slot>, DatabaseError> {
+        let mut slots = Vec::new();
         for number in 0..self.options.slots_max {
             let Some(slot) = self.database.slot(number).await? else { break };
-            if self.is_held_without(&slot, feature) {
-                return Ok(true);
-            }
+            slots.push(slot);
         }
-        Ok(false)
+        Ok(slots)
+    }
+
+    /// The slots of all servers that should write to this server's expiry queue.
+    pub(super) async fn slots_of_queue(&self) -> Result<Vec<Slot>, DatabaseError> {
+        let Some(topology) = self.database.writing_datacenters() else { return self.local_slots().await };
+        let mut slots = topology.slots(topology.local(), None).await?;
+        for datacenter in topology.others().iter().filter(|_| self.database.topology().is_none()) {
+            slots.extend(topology.slots(datacenter, None).await?);
+        }
+        Ok(slots)
     }
 
     /// The same for the other datacenters, if they accept writes.
@@ -304,9 +355,10 @@ impl Leases {
         Ok(false)
     }
 
+    /// A stalled server may continue after its lease has ended. For deadlines, it counts until it has released its slot.
     fn is_held_without(&self, slot: &Slot, feature: Feature) -> bool {
-        let is_old = |holder: u128| holder != RETIRED && (holder ^ HOLDER_PREFIX).leading_zeros() < feature as u32;
-        slot.holder.is_some_and(is_old) && self.clock.wall() <= later(slot.bound, self.options.clock_skew_max)
+        let has_ended = self.clock.wall() > later(slot.bound, self.options.clock_skew_max);
+        lacks(slot, feature) && (!has_ended || matches!(feature, Feature::Deadlines))
     }
 
     /// A new actor. It is made of the number of the process, which is random, and of the slot.
@@ -337,5 +389,16 @@ impl Leases {
     /// The time until the lease ends.
     pub(super) fn left(&self) -> Duration {
         self.lease().map(|lease| until(self.clock.wall(), lease.bound)).unwrap_or_default()
+    }
+}
+
+impl Clocks for Leases {
+    fn has_right_time(&self) -> bool {
+        self.has_right_time()
+    }
+
+    /// The next renewal [takes another slot](Self::keep) by itself.
+    fn replace_actor(&self, _: Time) -> Result<(), StoreError> {
+        Ok(())
     }
 }

@@ -17,6 +17,7 @@
 //! - `levels`, `page_size`: how many replicas a request needs, and how many rows it asks for
 //! - `names`, `cleaner`, `entries`, `records`: keys and buckets, secondary indexes, bucket types
 //! - `change_log`, `change_rows`: change feeds
+//! - `expiry_queue`, `expiry_rows`: when to check objects that can expire
 //! - `datacenters`: several datacenters that accept writes independently
 //! - `listed_removals`, `marked_presence`: removes of data whose actor's earlier writes may not have arrived
 //! - `write_copies`: mutations that are sent again to the replicas of other datacenters
@@ -42,6 +43,8 @@ pub mod database;
 mod datacenters;
 mod driver;
 mod entries;
+mod expiry_queue;
+mod expiry_rows;
 mod idempotency;
 mod lease;
 mod levels;
@@ -286,7 +289,7 @@ impl CassandraStore {
                 quorum_floor: options.quorum_floor,
             },
         ));
-        let claims = Claims::new(database.clone(), clock, options.holder);
+        let claims = Claims::new(database.clone(), clock, lease);
         let keys = KeyTable::new(reader.clone(), options.holder);
         let identity = database.identity().await.map_err(|error| error.told(true))?;
         let is_closed = Arc::new(AtomicBool::new(false));
@@ -346,7 +349,7 @@ impl CassandraStore {
 
     /// A write under a claim must end before the claim does.
     fn write_deadline(&self, is_claimed: bool) -> Duration {
-        self.options.write_deadline.min(if is_claimed { claims::WRITE_TIME_MAX } else { Duration::MAX })
+        self.options.write_deadline.min(if is_claimed { self.claims.write_time_max() } else { Duration::MAX })
     }
 
     fn database(&self) -> &dyn Database {
@@ -367,8 +370,11 @@ impl CassandraStore {
             return Ok(None);
         }
         let claiming = self.claims.claim(name, self.time_to_write(demand));
-        let Some(datacenters) = &self.reader.datacenters else { return claiming.await.map(Some) };
-        datacenters.while_reachable(claiming).await.map(Some).map_err(|error| match error {
+        let claimed = match &self.reader.datacenters {
+            Some(datacenters) => datacenters.while_reachable(claiming).await,
+            None => claiming.await,
+        };
+        claimed.map(Some).map_err(|error| match error {
             StoreError::Unanswered { .. } => Cause::NotClaimed.error(),
             error => error,
         })
@@ -397,10 +403,17 @@ impl CassandraStore {
         // A conditional write is acknowledged locally, so the next one must read every datacenter to find it.
         let consulted = self.reader.datacenters.as_ref().filter(|_| claim.is_some() && !is_local);
         let reading = consulted.map_or(Ok(effort), |datacenters| datacenters.everywhere(effort, REQUIRED_READ_TIME))?;
-        let found = in_remote_store(self.reader.find(name, &selections, false, reading)).await;
+        let expiry_rule = self.writer.changes.expiry_rule(&name.bucket);
+        let extended = expiry_rule.as_ref().map(|rule| [&selections[..], &rule.policy.expiry.selections()].concat());
+        let found =
+            in_remote_store(self.reader.find(name, extended.as_ref().unwrap_or(&selections), false, reading)).await;
         let read_error = |error| if consulted.is_some() { datacenters::unreachable(error) } else { error };
-        let found = found.map_err(read_error)?;
-        let delta = resolve(LiveCells::new(found.cells.clone()));
+        let found = Found { expiry_rule, ..found.map_err(read_error)? };
+        let mut selected = found.cells.clone();
+        if extended.is_some() {
+            selected.retain(|cell| selections.iter().any(|selection| selection.takes(&cell.key)));
+        }
+        let delta = resolve(LiveCells::new(selected));
         if let Some(claim) = &claim {
             if delta.as_ref().is_some_and(Marker::is_needed_for) {
                 let markers = Box::pin(Marker::find(name, &self.reader.requests, reading)).await.map_err(read_error)?;
@@ -412,7 +425,7 @@ impl CassandraStore {
                 }
             }
             if !claim.lasts(self.write_deadline(true)) {
-                return Err(StoreError::Unanswered { wanted: 1, had: 0 });
+                return Err(Cause::NotClaimed.error());
             }
         }
         match delta {
@@ -423,7 +436,7 @@ impl CassandraStore {
 
     /// Resolves earlier conditional updates whose outcome is unknown. The caller holds the object's claim.
     async fn settle_pending(&self, markers: Vec<Marker>, effort: Effort) -> Result<(), StoreError> {
-        let sending_time = self.write_deadline(true) + self.options.clock_skew_max;
+        let sending_time = self.options.write_deadline.min(claims::WRITE_TIME_MAX) + self.options.clock_skew_max;
         for marker in markers {
             marker.settle(&self.reader.requests, sending_time, effort).await?;
         }
@@ -562,6 +575,8 @@ impl StoreBase for CassandraStore {
             fence: self.writer.fence.get(),
             ages: None,
             deadlines: Some(self),
+            expiry_queue: Some(&self.writer.changes.expiry_queue),
+            clocks: Some(&self.reader.leases),
             used_keys: Some(self),
             change_log: Some(&self.writer.changes),
             disk: None,

@@ -21,6 +21,7 @@ use super::write_order::Flights;
 use crate::domain::cell::{Cell, CellKey, Element, Path, Payload};
 use crate::domain::context::CausalContext;
 use crate::domain::dot::{ActorId, Dot};
+use crate::domain::expiry_rules::Rule;
 use crate::domain::key::ObjectName;
 use crate::domain::listed_cells::ListedCells;
 use crate::domain::object_size::content_bytes;
@@ -83,6 +84,8 @@ pub(super) struct Found {
     pub(super) siblings: Option<Vec<StoredSibling>>,
     /// The writes of other datacenters that had arrived before the read.
     pub(super) arrived: Option<Arrived>,
+    /// The rule by which the cells include all that decides when the object expires.
+    pub(super) expiry_rule: Option<Arc<Rule>>,
 }
 
 /// What selections take of the content of an object.
@@ -453,7 +456,7 @@ impl Reader {
             cells.extend(self.find_content(name, selections, &writers, effort).await?);
         }
         cells.retain(|cell| selections.iter().any(|selection| selection.takes(&cell.key)));
-        Ok(Found { cells, siblings, arrived })
+        Ok(Found { cells, siblings, arrived, expiry_rule: None })
     }
 
     /// Reads the selected cells of a large content, and the presence of selected registers.

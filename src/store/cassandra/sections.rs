@@ -20,3 +20,5 @@ pub(super) const KEYS: i64 = 7;
 pub(super) const CHANGES: i64 = 8;
 /// Not a part of an object: the journal of writes, and how far each datacenter has read it.
 pub(super) const DATACENTERS: i64 = 9;
+/// Not a part of an object: the expiry queue, and the state that its readers share.
+pub(super) const EXPIRY: i64 = 10;

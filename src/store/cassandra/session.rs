@@ -513,9 +513,14 @@ impl Database for CassandraSession {
     }
 
     fn claim<'a>(&'a self, claimed: &'a Bytes, holder: u128) -> Answer<'a, bool> {
+        self.claim_for(claimed, holder, Duration::from_secs(30))
+    }
+
+    fn claim_for<'a>(&'a self, claimed: &'a Bytes, holder: u128, lifetime: Duration) -> Answer<'a, bool> {
         Box::pin(async move {
             let holder = holder.to_be_bytes();
-            let answer = self.session.execute_unpaged(&self.decisions.claim, (&claimed[..], &holder[..])).await;
+            let ttl_s = lifetime.as_secs_f64().ceil() as i32;
+            let answer = self.session.execute_unpaged(&self.decisions.claim, (&claimed[..], &holder[..], ttl_s)).await;
             let answer = answer.map_err(told)?.into_rows_result().map_err(strange)?;
             let mut columns = answer.first_row::<ColumnIterator<'_, '_>>().map_err(strange)?;
             // An earlier attempt may have succeeded although its answer was lost.

@@ -80,6 +80,11 @@ impl Flights {
         self.sent.fetch_max(time.0, Ordering::SeqCst);
     }
 
+    /// Forgets the times of an actor that was far ahead.
+    pub(super) fn rewind(&self, time: Time) {
+        self.sent.store(time.0, Ordering::SeqCst);
+    }
+
     /// The latest time of any write.
     pub(super) fn sent(&self) -> Time {
         Time(self.sent.load(Ordering::SeqCst))

@@ -4,12 +4,12 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures_util::future::{TryFutureExt, join, try_join};
+use futures_util::future::{TryFutureExt, join, try_join, try_join3};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use super::change_log::SharedLog;
+use super::change_log::{Duties, SharedLog};
 use super::cleaner::Cleaner;
 use super::clock::later;
 use super::database::{Change, Consistency, Mutation, Part, Partition};
@@ -30,7 +30,8 @@ use super::write_order::Flight;
 use crate::domain::cell::{Cell, Element};
 use crate::domain::delta::Delta;
 use crate::domain::dot::{Dot, Time};
-use crate::domain::feed::InFeeds;
+use crate::domain::expiry_rules::QueueEntry;
+use crate::domain::feed::{Event, InFeeds};
 use crate::domain::floor::FloorTarget;
 use crate::domain::key::ObjectName;
 use crate::store::Fence;
@@ -92,6 +93,9 @@ struct Write {
     name: ObjectName,
     delta: Delta,
     feeds: InFeeds,
+    event: Event,
+    /// The changes of the expiry queue, which precede the object.
+    queued: Vec<Mutation>,
     /// Whether a feed or the journal lists the write. Their readers look at the object only once.
     is_followed: bool,
     /// Whether the object is known to have a name.
@@ -194,8 +198,8 @@ impl Writer {
         let traces = Traces::of(name, delta, &object, std::mem::take(&mut entries.touched), write.is_shown);
         if write.feeds.any() {
             // Other datacenters' feeds depend on the journal, so even a write that fails must have its journal entry.
-            let in_feeds = self.changes.append(name, write.feeds, delta.dot.time, write.elsewhere);
-            Box::pin(try_join(in_feeds, self.journal(name, delta.dot.time, write.elsewhere))).await?;
+            let in_feeds = self.changes.append(name, write.feeds, write.event, delta.dot.time, write.elsewhere);
+            Box::pin(try_join(in_feeds, self.journal(name, write.event, delta.dot.time, write.elsewhere))).await?;
         }
 
         let copies = (reader.datacenters.is_some() && self.copies.are_wanted(name)).then(|| {
@@ -205,9 +209,11 @@ impl Writer {
             [chunks, entries.added.clone(), cells, entries.removed.clone()]
         });
         let [before, after] = side_steps(reader.bounds.precautions);
-        let committed = match self.run_side_steps(before, &write, &entries, false).await {
-            Ok(is_begun) => self.commit(&write, object, is_begun).await,
-            Err(error) => Err(error),
+        let queuing = reader.requests.write_all(&write.queued, write.elsewhere);
+        let committed = match join(self.run_side_steps(before, &write, &entries, false), queuing).await {
+            (Ok(is_begun), Ok(())) => self.commit(&write, object, is_begun).await,
+            (Ok(is_begun), Err(error)) => Err(in_doubt(error, is_begun)),
+            (Err(error), _) => Err(error),
         };
         drop((flight, ticket));
         if let Err(error) = committed {
@@ -231,14 +237,24 @@ impl Writer {
     fn describe(
         &self,
         name: ObjectName,
-        delta: Delta,
+        mut delta: Delta,
         found: &Found,
         has_key: bool,
         (consistency, time_to_write): (Consistency, Duration),
     ) -> Write {
         let has_deadline = self.reader.bounds.precautions.include(Precaution::Deadline);
         let deadline = later(delta.dot.time, if has_deadline { time_to_write } else { Duration::MAX });
-        let feeds = self.changes.covers(&name.bucket);
+        let Duties { feeds, expiry_rule, expiry_gap } = self.changes.duties(&name.bucket, delta.dot.time);
+        let event = Event::of(&delta);
+        let mut queued = Vec::from_iter(expiry_gap);
+        if event == Event::Expiry {
+            // The mark would be a needless tombstone.
+            delta.floors.pop();
+        } else if let Some(rule) = expiry_rule {
+            let is_read = found.expiry_rule.as_ref().is_some_and(|read_for| read_for.serial == rule.serial);
+            let before = is_read.then_some(&found.cells[..]);
+            queued.extend(self.changes.expiry_queue.entry_for(&rule.policy, &name, before, &delta));
+        }
         let is_followed = feeds.any() || self.reader.datacenters.is_some();
         let elsewhere =
             Effort { consistency: consistency.max(Consistency::Quorum), read_from: None, deadline, is_listing: false };
@@ -246,7 +262,7 @@ impl Writer {
         // A write from another datacenter may have overtaken its name.
         let is_named = |cell: &Cell| found.arrived.as_ref().is_none_or(|arrived| arrived.is_caught_up(cell.dot));
         let is_shown = found.cells.iter().any(|cell| is_living(cell) && is_named(cell));
-        Write { name, delta, feeds, is_followed, is_shown, has_key, effort, elsewhere }
+        Write { name, delta, feeds, event, queued, is_followed, is_shown, has_key, effort, elsewhere }
     }
 
     /// Returns the siblings whose index entries and chunks the write may have to remove, and the removals of the cells
@@ -305,7 +321,8 @@ impl Writer {
         let (reader, Write { name, delta, .. }) = (&self.reader, write);
         let (own_place, replaced) = (object.own_place.take(), std::mem::take(&mut object.later));
         let writing = self.write_object(name, object, is_begun, write.effort);
-        let (written, journaled) = join(writing, self.journal(name, delta.dot.time, write.elsewhere)).await;
+        let (written, journaled) =
+            join(writing, self.journal(name, write.event, delta.dot.time, write.elsewhere)).await;
         let error = match written {
             Ok(()) => {
                 if let Some(place) = own_place {
@@ -330,16 +347,16 @@ impl Writer {
             }
         };
         reader.requests.counters.writes_unknown.count();
-        if write.is_followed {
-            self.append_again(write.feeds, name.detached(), delta.dot.time);
+        if write.is_followed || !write.queued.is_empty() {
+            self.append_again(write);
         }
         Err(error)
     }
 
     /// Tells the other datacenters about a write, if they accept writes independently.
-    async fn journal(&self, name: &ObjectName, time: Time, effort: Effort) -> Result<(), StoreError> {
+    async fn journal(&self, name: &ObjectName, event: Event, time: Time, effort: Effort) -> Result<(), StoreError> {
         let Some(datacenters) = &self.reader.datacenters else { return Ok(()) };
-        Box::pin(datacenters.journal.append(name, time, effort)).await
+        Box::pin(datacenters.journal.append(name, event == Event::Expiry, time, effort)).await
     }
 
     /// Removes index entries or chunks of an object. Other datacenters find removed index entries in the journal.
@@ -446,8 +463,12 @@ impl Writer {
         if is_lost && traces.is_named { self.names.mark(name, effort).await } else { Ok(()) }
     }
 
-    /// Makes a second entry in the feeds and the journal for a write with an unknown outcome, once it has settled.
-    fn append_again(self: &Arc<Self>, feeds: InFeeds, name: ObjectName, write: Time) {
+    /// Makes a second entry in the feeds, the journal and the expiry queue for a write with an unknown outcome, once it
+    /// has settled.
+    fn append_again(self: &Arc<Self>, &Write { ref name, ref delta, feeds, event, ref queued, .. }: &Write) {
+        let name = name.detached();
+        let checks = Vec::from_iter(queued.first().map(|_| QueueEntry { due_s: 0, name: name.clone() }));
+        let write = delta.dot.time;
         let Some(tidying) = self.begin_tidying(write) else { return };
         let writer = self.clone();
         task::spawn("the retry of a change feed entry", async move {
@@ -455,8 +476,9 @@ impl Writer {
             let Reader { requests, bounds, .. } = &*writer.reader;
             let append = |_| {
                 let effort = requests.quorum_within(bounds.write_deadline);
-                let journaled = writer.journal(&name, requests.clock.wall(), effort);
-                try_join(writer.changes.append_now(&name, feeds), journaled).map_ok(drop)
+                let journaled = writer.journal(&name, event, requests.clock.wall(), effort);
+                let queued = writer.changes.expiry_queue.add(&checks);
+                try_join3(writer.changes.append_now(&name, feeds, event), journaled, queued).map_ok(drop)
             };
             writer.keep_trying(write, append).await;
             drop(tidying);

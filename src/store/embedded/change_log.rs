@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
-use super::change_rows::{Chunk, OpenChunks, now, window_of};
+use super::change_rows::{Chunk, OpenChunks, window_of};
 use super::log_entry::{LogEntry, Trim};
 use super::store::EmbeddedStore;
 use super::tree::layers::TreeView;
@@ -19,6 +19,7 @@ use crate::store::StoreFuture;
 use crate::store::change_log::{ChangeLog, Entries};
 use crate::store::pacing::{Pacer, SLACK_IF_AWAITED};
 use crate::support::receipt::{Receipt, StoreError};
+use crate::support::wall_clock;
 
 /// The chunks that one step of a trim reads, and the memory for the deletion of one.
 const TRIMMED_TOGETHER: usize = 256;
@@ -26,9 +27,11 @@ const DELETION_BYTES: usize = 512;
 
 impl ChangeLog for EmbeddedStore {
     fn set_feeds(&self, feeds: Arc<Feeds>) {
-        let feeds = Some(feeds).filter(|feeds| feeds.all().next().is_some());
+        let has_feeds = feeds.all().next().is_some();
         let mut queue = self.commits.queue();
-        (queue.feeds, queue.feed_head) = (feeds, queue.position);
+        self.commits.rules.set(&feeds.expiry_rules);
+        queue.feeds = has_feeds.then_some(feeds);
+        queue.feed_head = queue.position;
     }
 
     fn has_old_writers(&self) -> StoreFuture<'_, bool> {
@@ -116,8 +119,8 @@ fn entries(
         [window_of(after), head].map(|position| Bound::Included(row_key::change_chunk(id, position).row.into()));
     let (mut rows, mut entries) = (view.iter(Range { start, end }), Entries::up_to(head.into(), limit));
     while let Some((row, value)) = rows.next_uncounted()? {
-        let mut new = Chunk::read(&row, value)?.entries.into_iter().filter(|(at, _)| *at > after && *at <= head);
-        if !new.all(|(position, key)| entries.push(position.into(), &key)) {
+        let mut new = Chunk::read(&row, value)?.entries.into_iter().filter(|(at, ..)| *at > after && *at <= head);
+        if !new.all(|(position, key, event)| entries.push(position.into(), &key, event)) {
             break;
         }
     }
@@ -137,13 +140,13 @@ fn old_chunks(
         let Some((row, value)) = rows.next_uncounted()? else { return Ok((trims, None)) };
         let Chunk { id, first, written, bucket, entries } = Chunk::read(&row, value)?;
         // A chunk from a clock that was far ahead must not keep all later ones.
-        if first > closed || now().abs_diff(written) < feeds.retention(&bucket) {
+        if first > closed || wall_clock::now().abs_diff(written) < feeds.retention(&bucket) {
             rows = rows_after(last.insert(row_key::change_chunk(&id, u64::MAX).row));
             continue;
         }
         let mut chunks = trims.pop_if(|trim| trim.id == id).map_or(Vec::new(), |trim| trim.chunks);
         chunks.push(first);
-        trims.push(Trim { id, through: entries.last().map_or(first, |(position, _)| *position), chunks });
+        trims.push(Trim { id, through: entries.last().map_or(first, |(position, ..)| *position), chunks });
         last = Some(row);
     }
     Ok((trims, last))

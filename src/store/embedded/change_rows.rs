@@ -4,7 +4,7 @@
 //! costs less than a new row in the memtable, in compactions and at its deletion.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use ahash::{HashMap, RandomState};
 use bytes::{Buf, Bytes};
@@ -13,24 +13,23 @@ use tokio::sync::Notify;
 use super::row_key::{self, RowKey};
 use super::row_value;
 use super::tree::changes::Changes;
-use crate::domain::feed::{BucketId, bucket_id, encode_bucket, take_bucket, take_name};
+use crate::domain::feed::{BucketId, Event, bucket_id, encode_bucket, take_bucket};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::support::receipt::StoreError;
 use crate::support::receipt::watermark::LogPosition;
+use crate::support::wall_clock;
 
 /// The positions in a chunk differ only in their last byte.
 const WINDOW: u64 = 256;
 /// A chunk of this size takes no more entries.
 const CHUNK_BYTES: usize = 512;
+/// The bits above these in the length of a key are the entry's event.
+const LENGTH_BITS: u32 = 30;
 const SIGNALS: usize = 256;
 
 /// No chunk with this position, or a later one, begins before the result.
 pub(super) fn window_of(position: u64) -> u64 {
     position - position % WINDOW
-}
-
-pub(super) fn now() -> Duration {
-    UNIX_EPOCH.elapsed().unwrap_or_default()
 }
 
 /// The chunks that take more entries, each with its key and content.
@@ -42,7 +41,13 @@ pub(super) struct OpenChunks {
 
 impl OpenChunks {
     /// Adds the entry for a write to its rows.
-    pub(super) fn add(&mut self, name: &ObjectName, LogPosition(position): LogPosition, changes: &mut Changes) {
+    pub(super) fn add(
+        &mut self,
+        name: &ObjectName,
+        event: Event,
+        LogPosition(position): LogPosition,
+        changes: &mut Changes,
+    ) {
         if std::mem::replace(&mut self.window, window_of(position)) != self.window {
             self.chunks.clear();
         }
@@ -54,9 +59,9 @@ impl OpenChunks {
                 self.chunks.entry(name.detached().bucket).insert_entry((key, content)).into_mut()
             }
         };
-        content[..8].copy_from_slice(&(now().as_micros() as u64).to_be_bytes());
+        content[..8].copy_from_slice(&(wall_clock::now().as_micros() as u64).to_be_bytes());
         content.push(position as u8);
-        content.extend_from_slice(&(name.key.len() as u32).to_be_bytes());
+        content.extend_from_slice(&((event as u32) << LENGTH_BITS | name.key.len() as u32).to_be_bytes());
         content.extend_from_slice(&name.key);
         changes.rows.insert(key.row.clone(), Some(row_value::encode_record(key, content)));
     }
@@ -68,7 +73,7 @@ pub(super) struct Chunk {
     /// When it got its last entry, since 1970.
     pub(super) written: Duration,
     pub(super) bucket: BucketName,
-    pub(super) entries: Vec<(u64, Bytes)>,
+    pub(super) entries: Vec<(u64, Bytes, Event)>,
 }
 
 impl Chunk {
@@ -81,7 +86,14 @@ impl Chunk {
         let (first, written) = (first.try_get_u64().ok()?, Duration::from_micros(content.try_get_u64().ok()?));
         let (bucket, mut entries) = (take_bucket(&mut content)?, Vec::new());
         while let Ok(last_byte) = content.try_get_u8() {
-            entries.push((window_of(first) + u64::from(last_byte), take_name(&mut content)?));
+            let word = content.try_get_u32().ok()?;
+            let length = (word % (1 << LENGTH_BITS)) as usize;
+            let key = (length <= content.len()).then(|| content.split_to(length))?;
+            entries.push((
+                window_of(first) + u64::from(last_byte),
+                key,
+                Event::from_number((word >> LENGTH_BITS) as u8),
+            ));
         }
         Some(Self { id, first, written, bucket, entries })
     }

@@ -174,7 +174,7 @@ impl<'a> Committer<'a> {
         let commits = self.commits;
         let seal_at = self.log.wants_seal().then(|| Instant::now() + SEALED_AFTER);
         let mut queue = commits.queue();
-        commits.note_log_growth(&mut queue);
+        commits.note_growth(&mut queue);
         loop {
             if queue.failure.is_some() {
                 return Task::End;

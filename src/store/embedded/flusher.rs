@@ -4,7 +4,7 @@
 #[cfg(test)]
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 use std::{mem, thread};
 
 use super::cleanup::Cleanup;
@@ -19,6 +19,7 @@ use crate::store::pacing::{HOLD_INTERVAL, RemovalPacer};
 use crate::support::activity;
 use crate::support::receipt::watermark::LogPosition;
 use crate::support::receipt::{FailureKind, StoreError};
+use crate::support::wall_clock;
 
 /// The pause after a sweep could not end because of other writes.
 const PUT_OFF: Duration = Duration::from_millis(1);
@@ -191,7 +192,7 @@ impl<'a> Flusher<'a> {
             self.commits.write_unlogged(queue, metadata::with_clock_bound(last.time.max(Time(1))));
         }
         queue.frozen_at = self.commits.tree.last_sequence();
-        queue.freezes = [Some((queue.position, SystemTime::now())), queue.freezes[0]];
+        queue.freezes = [Some((queue.position, wall_clock::system_time())), queue.freezes[0]];
         queue.transient = TransientRows::default();
         queue.frozen_waiter = queue.flush_waiter.take();
         let memtable = self.commits.tree.freeze(&mut queue.active);

@@ -14,7 +14,7 @@ use crate::domain::cell::{Cell, CellKey, Element, FieldName, Path, Payload};
 use crate::domain::context::CausalContext;
 use crate::domain::delta::Delta;
 use crate::domain::dot::{ActorId, Dot, Time};
-use crate::domain::feed::{BucketId, InFeeds};
+use crate::domain::feed::{BucketId, Event, InFeeds};
 use crate::domain::floor::{Floor, FloorTarget};
 use crate::domain::idempotency::{KeyId, UsedKey};
 use crate::domain::key::{BucketName, ObjectName};
@@ -108,6 +108,13 @@ impl LogEntry {
         match self {
             Self::Delta(_, delta) | Self::Keyed(_, _, delta) if delta.dot.actor == actor => delta.dot.time,
             _ => Time(0),
+        }
+    }
+
+    pub(super) fn event(&self) -> Event {
+        match self {
+            Self::Delta(_, delta) | Self::Keyed(_, _, delta) => Event::of(delta),
+            _ => Event::Other,
         }
     }
 

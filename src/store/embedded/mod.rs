@@ -8,6 +8,9 @@
 //! `docs/internals/store.md` describes the design.
 
 // The interface for the engine.
+mod actors;
+mod expiry_queue;
+mod expiry_rows;
 mod memory;
 mod open_files;
 mod options;

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use tokio::sync::Semaphore;
@@ -28,14 +27,15 @@ use super::store::{EmbeddedStore, GRANTED_US, LARGE_REPLACEMENTS_MAX, Threads};
 use super::tree::Tree;
 use super::tree::changes::ChangedRows;
 use super::tree::tables::Tables;
-use super::{identity, migrate, threads, unsecured};
+use super::{actors, identity, migrate, threads, unsecured};
 use crate::domain::atomix::Partitions;
 use crate::domain::dot::{Dot, Time};
-use crate::store::Fence;
+use crate::store::{Fence, Grant};
 use crate::support::receipt::watermark::LogPosition;
 use crate::support::receipt::{FailureKind, StoreError};
 use crate::support::sorting::CollectTree;
 use crate::support::telemetry::task::ThreadPool;
+use crate::support::wall_clock;
 
 /// The rows of one write may take half of the store's memory, and at least this much: 1.5 times the default frame limit.
 const WRITE_BYTES_MIN: usize = 192 * 1024 * 1024;
@@ -93,6 +93,7 @@ impl EmbeddedStore {
         backlog.iter().for_each(|backlog| backlog.resume(position));
         let issued_before = metadata::clock_bound(&tree.view()).map_err(damaged)?;
         let granted_until = first_bound(options.durability, issued_before);
+        let writing_actor = actors::current(&tree.view(), actor).map_err(damaged)?;
         let new = NewMetadata {
             actor: (known_actor != Some(actor)).then_some(actor),
             clock_bound: (granted_until > issued_before).then_some(granted_until),
@@ -119,7 +120,7 @@ impl EmbeddedStore {
         }
         let mut commits = new_commits(tree, &options, position).map_err(damaged)?;
         commits.backlog = backlog;
-        commits.queue().last_dot = server.map(|_| Dot { actor, time: issued_before });
+        commits.queue().last_dot = server.map(|_| Dot { actor: writing_actor, time: issued_before });
         let commits = Arc::new(commits);
         if let Err(error) = &log {
             commits.flushed.reach(metadata::position_held(&commits.tree.view_of_tables()).map_err(damaged)?);
@@ -132,8 +133,7 @@ impl EmbeddedStore {
         Ok(Self {
             dir,
             actor,
-            issued_before,
-            granted_until: Mutex::new(granted_until),
+            grant: Mutex::new(Grant { actor: writing_actor, after: issued_before, until: granted_until }),
             used_keys: Default::default(),
             old_keys: Arc::default(),
             large_replacements: Semaphore::new(LARGE_REPLACEMENTS_MAX),
@@ -260,9 +260,7 @@ fn first_bound(durability: Durability, issued_before: Time) -> Time {
 
 /// A bound of the clock beyond this one, and beyond every grant that follows the wall clock.
 pub(super) fn later_bound(bound: Time) -> Time {
-    let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let wall_us = u64::try_from(wall.as_micros()).unwrap_or(u64::MAX);
-    Time(bound.0.max(wall_us).saturating_add(GRANTED_US))
+    Time(bound.max(Time::of(wall_clock::system_time())).0.saturating_add(GRANTED_US))
 }
 
 /// The last step of a start.

@@ -5,12 +5,14 @@ use super::objects::change;
 use super::objects::read::StoredObject;
 use super::options::RowLimits;
 use super::tree::batch::Batch;
-use super::{maps, row_key, row_value};
+use super::{expiry_rows, maps, row_key, row_value};
 use crate::domain::dot::Time;
+use crate::domain::expiry_rules::Rule;
 use crate::domain::idempotency::UsedKey;
 use crate::support::receipt::StoreError;
 
 /// Adds the rows of a write to a batch. If the caller has already read the object from the batch's view, it is `found`.
+/// `rule` is that of the object's bucket.
 ///
 /// # Errors
 /// When a row cannot be read. The batch must not be used then.
@@ -19,6 +21,7 @@ pub(super) fn add_to(
     entry: &LogEntry,
     found: Option<Box<StoredObject>>,
     limits: RowLimits,
+    rule: Option<&Rule>,
 ) -> Result<(), StoreError> {
     match entry {
         LogEntry::ClockBound(bound) => {
@@ -40,6 +43,10 @@ pub(super) fn add_to(
         LogEntry::Delta(name, delta) | LogEntry::Keyed(_, name, delta) => {
             if let LogEntry::Keyed(key, ..) = entry {
                 put_used_key(batch, key);
+            }
+            let found = found.map_or_else(|| StoredObject::find(batch, name), Ok)?;
+            if let Some(rule) = rule {
+                expiry_rows::add_entry(batch, &rule.policy, name, found.header.as_ref(), delta)?;
             }
             change::apply(batch, limits, name, found, delta)?;
         }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use super::backlog::Backlog;
 use super::change_rows::OpenChunks;
+use super::expiry_rows::stored_rules;
 use super::flusher::Frozen;
 use super::log::{LogError, Recovered};
 use super::log_entry::{self, LogEntry};
@@ -23,10 +24,12 @@ use super::tree::changes::{ChangedRows, Changes};
 use super::tree::memtable::Memtable;
 use super::tree::merges::NEW_RUNS_MERGED;
 use super::tree::view::{Range, View};
-use super::{maps, metadata, prepare, row_key, row_value};
+use super::{actors, maps, metadata, prepare, row_key, row_value};
 use crate::domain::atomix::{MapKey, Numbers};
 use crate::domain::dot::{ActorId, Time};
+use crate::domain::expiry_rules::Rules;
 use crate::store::maps::MapDelta;
+use crate::store::records::ACTOR_GENERATION;
 use crate::support::receipt::StoreError;
 use crate::support::receipt::watermark::LogPosition;
 
@@ -45,8 +48,8 @@ pub(super) struct Replayed {
 }
 
 /// Applies the entries after `held`, the position up to which the tables are complete. If there are any, the tables
-/// have them durably when this returns, and note that there is no log, unless the disk is full. The writes of `actor`
-/// raise the bound of the clock.
+/// have them durably when this returns, and note that there is no log, unless the disk is full. The writes of the actor
+/// that belongs to `identity` raise the bound of the clock.
 ///
 /// # Errors
 /// When the log cannot be read, or when the tables fail.
@@ -54,22 +57,30 @@ pub(super) fn replay(
     tree: &Tree,
     mut recovered: Recovered,
     held: LogPosition,
-    actor: Option<ActorId>,
+    identity: Option<ActorId>,
     limits: RowLimits,
     unflushed_size_bytes_max: usize,
     backlog: Option<&Backlog>,
 ) -> Result<Replayed, LogError> {
     let mut replayed = Replayed { last: held, left_out: 0, disk_full: None, unflushed: None, last_time: Time(0) };
     let (mut active, mut chunks) = (tree.active(), OpenChunks::default());
-    let is_any_made = retry_deferred(tree, held, limits, &mut replayed.left_out)?;
+    let mut rules = stored_rules(&tree.view());
+    let current_actor = || actors::current(&tree.view(), identity?).ok();
+    let mut actor = current_actor();
+    let is_any_made = retry_deferred(tree, held, limits, &rules, &mut replayed.left_out)?;
     while let Some((position, entry)) = recovered.next()? {
         backlog.inspect(|backlog| backlog.replay(position, &entry));
         let (feeds, entry) = (log_entry::in_feeds(&entry), LogEntry::decode(entry)?);
         replayed.last_time = replayed.last_time.max(actor.map_or(Time(0), |actor| entry.time_of(actor)));
         let in_feed = entry.object().filter(|_| feeds.any()).cloned();
-        let (mut changes, deferred) = change(tree, entry, position, limits, &mut replayed.left_out)?;
+        let event = entry.event();
+        let replaces_actor = matches!(&entry, LogEntry::Record(name, _) if name == ACTOR_GENERATION);
+        if let LogEntry::Record(name, value) = &entry {
+            rules.read_record(name, value.as_ref());
+        }
+        let (mut changes, deferred) = change(tree, entry, position, limits, &rules, &mut replayed.left_out)?;
         if let Some(name) = in_feed {
-            feeds.entries(&name).for_each(|entry| chunks.add(&entry, position, &mut changes));
+            feeds.entries(&name).for_each(|entry| chunks.add(&entry, event, position, &mut changes));
         }
         for (part, entry) in (0..).zip(deferred) {
             let (key, mut encoded) = (row_key::deferred(position.0, part), Vec::new());
@@ -78,6 +89,10 @@ pub(super) fn replay(
         }
         tree.write(&active, changes, position);
         replayed.last = position;
+        if replaces_actor {
+            actor = current_actor();
+            replayed.last_time = Time(0);
+        }
         let memory_use = tree.memory_use(&active);
         if memory_use.size_bytes() >= unflushed_size_bytes_max || memory_use.has_many_bulks() {
             replayed.flush(tree, &mut active, backlog, false)?;
@@ -154,11 +169,17 @@ pub(super) fn merge_if_behind(tree: &Tree) -> Result<(), StoreError> {
 }
 
 /// Tries the writes that earlier starts have deferred. Returns whether any was made.
-fn retry_deferred(tree: &Tree, held: LogPosition, limits: RowLimits, left_out: &mut u64) -> Result<bool, StoreError> {
+fn retry_deferred(
+    tree: &Tree,
+    held: LogPosition,
+    limits: RowLimits,
+    rules: &Rules,
+    left_out: &mut u64,
+) -> Result<bool, StoreError> {
     let (mut rows, mut is_any_made) = (tree.view().iter(Range::prefix(row_key::all_deferred())), false);
     while let Some((row, value)) = rows.next()? {
         let entry = LogEntry::decode(row_value::content(value)?)?;
-        let (mut changes, deferred) = change(tree, entry, held, limits, left_out)?;
+        let (mut changes, deferred) = change(tree, entry, held, limits, rules, left_out)?;
         if deferred.is_empty() {
             changes.rows.insert(row, None);
             tree.write(&tree.active(), changes, held);
@@ -174,6 +195,7 @@ fn change(
     entry: LogEntry,
     position: LogPosition,
     limits: RowLimits,
+    rules: &Rules,
     left_out: &mut u64,
 ) -> Result<(Changes, Vec<LogEntry>), StoreError> {
     let mut batch = Batch::new(tree.view());
@@ -195,7 +217,8 @@ fn change(
         })?;
         return Ok((batch.into_prepared().changes, deferred));
     }
-    match (prepare::add_to(&mut batch, &entry, None, limits), entry.object()) {
+    let rule = entry.object().and_then(|name| rules.of(&name.bucket));
+    match (prepare::add_to(&mut batch, &entry, None, limits, rule.map(Arc::as_ref)), entry.object()) {
         (Ok(()), _) => Ok((batch.into_prepared().changes, Vec::new())),
         (Err(damage @ StoreError::Damaged { .. }), Some(name)) => {
             *left_out += 1;

@@ -5,7 +5,7 @@
 //! | table | rest of the key | row |
 //! |---|---|---|
 //! | `m` | a record's name | the record |
-//! | `o` | `actor`, `clock`, `position`, `log`, `garbage` | what the store notes [of itself](super::metadata) |
+//! | `o` | `actor`, `clock`, `position`, `log`, `garbage`, `expiry` | what the store notes [of itself](super::metadata) |
 //! | `o` | `deferred`, log position, number | a write that the [replay](super::replay) could not make yet |
 //! | `n` | type, bucket, key | the object's [`Header`](super::objects::header::Header) |
 //! | `s` | object id, slot | one sibling, which the header lists |
@@ -15,6 +15,7 @@
 //! | `f` | bucket id, position | [entries](super::change_rows) of a change feed |
 //! | `g` | bucket id | the position up to which they are deleted |
 //! | `q` | data type id, path | work for the sweep |
+//! | `x` | second, type, bucket, key | an entry of the [expiry queue](super::expiry_queue); the row is empty |
 //! | `p` `e` | partition, map, key | what a key of a map holds, or that it was removed |
 //! | `p` `o` | partition, position | the keys of a partition in the order of their last changes |
 //! | `p` `t` | partition, time, position | removed keys by their age |
@@ -60,6 +61,7 @@ pub(super) const QUEUE: u8 = b'q';
 const USED_KEYS: u8 = b'u';
 const CHANGES: u8 = b'f';
 const TRIMMED_CHANGES: u8 = b'g';
+const EXPIRY: u8 = b'x';
 const MAPS: u8 = b'p';
 const MAP_ENTRIES: u8 = b'e';
 const MAP_ORDER: u8 = b'o';
@@ -127,9 +129,9 @@ pub(super) fn table(row: &[u8]) -> &[u8] {
     row.get(..bytes).unwrap_or(row)
 }
 
-/// Whether requests scan rows of this kind: headers, cells and index entries.
+/// Whether rows of this kind are scanned often: headers, cells, index entries and the expiry queue.
 pub(super) fn is_scanned(row: &[u8]) -> bool {
-    matches!(row.first(), Some(&(NAMES | CELLS | INDEXES)))
+    matches!(row.first(), Some(&(NAMES | CELLS | INDEXES | EXPIRY)))
 }
 
 /// Whether a row is an entry of a secondary index.
@@ -175,6 +177,31 @@ pub(super) fn change_chunk(id: &BucketId, first: u64) -> RowKey {
 /// The key of the position of a feed's last deleted entry.
 pub(super) fn trimmed_changes(id: &BucketId) -> RowKey {
     RowKey::of([&[TRIMMED_CHANGES], &id[..]].concat())
+}
+
+/// The prefix of the expiry queue.
+pub(super) fn expiry_entries() -> &'static [u8] {
+    &[EXPIRY]
+}
+
+/// The prefix of the entries that are due at a second.
+pub(super) fn expiry_entries_at(due_s: u64) -> Vec<u8> {
+    [expiry_entries(), &due_s.to_be_bytes()].concat()
+}
+
+pub(super) fn expiry_entry(due_s: u64, name: &ObjectName) -> RowKey {
+    let header = parts(NAMES, &[&name.bucket.bucket_type, &name.bucket.bucket, &name.key]);
+    RowKey::of([expiry_entries(), &due_s.to_be_bytes(), &header].concat())
+}
+
+/// The name in the whole key of an entry.
+pub(super) fn parse_expiry_entry(key: &[u8]) -> Result<ObjectName, StoreError> {
+    parse_name(key.get(expiry_entries().len() + size_of::<u64>()..).unwrap_or_default())
+}
+
+/// The key of the progress of the expiry queue's rebuild.
+pub(super) fn own_expiry_progress() -> RowKey {
+    RowKey::of([&[OWN], &b"expiry"[..]].concat())
 }
 
 /// The prefix of all records.

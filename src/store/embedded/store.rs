@@ -46,6 +46,7 @@ use crate::support::telemetry::metrics;
 use crate::support::telemetry::tally::{self, Task};
 use crate::support::telemetry::task::{ThreadPool, spawn_blocking};
 use crate::support::telemetry::work::{self, Work};
+use crate::support::wall_clock;
 
 /// A grant goes this far beyond the needed time, in microseconds. With relaxed durability, the clock continues after
 /// the last grant when the server has crashed. So it may be ahead of the wall clock by this much.
@@ -60,11 +61,10 @@ const HELD: &str = "the disk is full again. A backup or export that was running 
 /// The store.
 pub struct EmbeddedStore {
     pub(super) dir: PathBuf,
+    /// The identity of the directory, which is also its first [actor](super::actors).
     pub(super) actor: ActorId,
-    /// No later time was issued before the store was opened.
-    pub(super) issued_before: Time,
-    /// The bound of the clock. After the next start, all times are later.
-    pub(super) granted_until: Mutex<Time>,
+    /// After the next start, all times are later than those of this grant.
+    pub(super) grant: Mutex<Grant>,
     /// The version of the records. It is locked while a record changes.
     pub(super) records_version: Mutex<u64>,
     pub(super) commits: Arc<Commits>,
@@ -231,7 +231,7 @@ impl EmbeddedStore {
     /// # Errors
     /// When the store can neither flush nor make its last writes durable in the log.
     pub(crate) async fn snapshot_with_position(&self) -> Result<(Box<dyn Snapshot>, u64, SystemTime), StoreError> {
-        let asked_at = SystemTime::now();
+        let asked_at = wall_clock::system_time();
         if !self.try_flush_for_copy().await? {
             let (snapshot, position, time) = self.unflushed_snapshot().await?;
             self.synced(position).await?;
@@ -266,7 +266,7 @@ impl EmbeddedStore {
             // This may wait for memory to be freed, so the view is taken again under the lock that fixes the position.
             commits.tree.view_of_unflushed().ok_or_else(|| StoreError::failed(HELD))?;
             let queue = commits.queue();
-            let (view, position, time) = (commits.tree.view(), queue.position.0, SystemTime::now());
+            let (view, position, time) = (commits.tree.view(), queue.position.0, wall_clock::system_time());
             drop(queue);
             Ok((Box::new(EmbeddedSnapshot::new(&view, None)) as Box<dyn Snapshot>, position, time))
         });
@@ -461,6 +461,8 @@ impl StoreBase for EmbeddedStore {
         Abilities {
             ages: Some(self),
             deadlines: Some(self),
+            expiry_queue: Some(self),
+            clocks: Some(self),
             used_keys: Some(self),
             change_log: Some(self),
             disk: Some(self.commits.space()),
@@ -499,20 +501,7 @@ impl StoreBase for EmbeddedStore {
 
 impl Store for EmbeddedStore {
     fn grant(&self, needed: Time) -> Result<Grant, StoreError> {
-        let mut until = self.granted_until.lock().unwrap_or_else(PoisonError::into_inner);
-        if needed.0 > until.0.saturating_sub(GRANTED_US / 2) {
-            let bound = Time(needed.0.saturating_add(GRANTED_US));
-            // The log gets this entry before any write with the new times, so nobody has to wait for it. But a power
-            // failure may take both. So it is synced at once, while half of the last grant is left.
-            //
-            // If a server syncs every write, all times that clients have seen are in its log. It need not reserve later times,
-            // which would put its clock ahead after a restart and so delay expiry.
-            let is_exact = !self.commits.answers_before_sync() && self.commits.queue().last_dot.is_some();
-            self.commits.write(LogEntry::ClockBound(if is_exact { needed.max(self.issued_before) } else { bound }))?;
-            self.commits.hasten_sync();
-            *until = bound;
-        }
-        Ok(Grant { actor: self.actor, after: self.issued_before, until: *until })
+        self.extend_grant(needed)
     }
 
     fn tombstones(&self, after: Option<Bytes>) -> StoreFuture<'_, TombstonePage> {

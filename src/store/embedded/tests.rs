@@ -315,7 +315,7 @@ fn very_many_rows_are_linked_in_as_one_and_seen_as_of_their_moments() {
     let mut views = vec![(bench.tree.view(), 1)];
     for (delta, expected) in [(add, 5001), (remove, 1)] {
         let mut batch = Batch::new(bench.tree.view());
-        prepare::add_to(&mut batch, &LogEntry::Delta(name.clone(), delta.clone()), None, LIMITS).unwrap();
+        prepare::add_to(&mut batch, &LogEntry::Delta(name.clone(), delta.clone()), None, LIMITS, None).unwrap();
         let changes = batch.into_prepared().changes;
         assert!(changes.rows.len() <= 1, "one by one: {}", changes.rows.len());
         assert_eq!(changes.bulks.iter().map(Bulk::len).collect::<Vec<_>>(), [5000]);

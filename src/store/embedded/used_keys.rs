@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -22,6 +22,7 @@ use crate::store::{Demand, Resolve, StoreFuture};
 use crate::support::receipt::watermark::LogPosition;
 use crate::support::receipt::{Cause, Receipt, StoreError};
 use crate::support::telemetry::task::spawn_blocking;
+use crate::support::wall_clock;
 
 /// The rows that one step of the search for old keys reads, and the memory for their deletion.
 const PAGE_ROWS: usize = 512;
@@ -93,7 +94,11 @@ struct FreeKey<'a> {
 impl FreeKey<'_> {
     fn commit(&self, found: Option<Found>, entry: impl FnOnce(UsedKey) -> LogEntry) -> Result<LogPosition, StoreError> {
         let _replacing = self.has_row.then(|| lock(&self.store.old_keys));
-        let key = UsedKey { id: self.write.id, fingerprint: self.write.fingerprint, time: now() };
+        let key = UsedKey {
+            id: self.write.id,
+            fingerprint: self.write.fingerprint,
+            time: Time::of(wall_clock::system_time()),
+        };
         let position = self.store.commits.write_to(found, entry(key))?;
         self.store.used_keys.fetch_add(1, Ordering::Relaxed);
         Ok(position)
@@ -120,8 +125,9 @@ impl Attempt for FreeKey<'_> {
     }
 }
 
+/// The time by which keys are forgotten. A recent jump of the clock does not count.
 fn now() -> Time {
-    Time::of(SystemTime::now())
+    Time::of(wall_clock::system_time() - wall_clock::unconfirmed_lead())
 }
 
 fn lock(old_keys: &Mutex<()>) -> MutexGuard<'_, ()> {

@@ -82,9 +82,9 @@ causes! {
     /// The request needs a quorum of every datacenter.
     DatacenterUnreachable => Unavailable, Known,
         "nothing was written, because this request needs every datacenter and one is unreachable";
-    /// A conditional write could not claim its object in time, or used its claim to resolve an earlier write.
+    /// A write could not claim its object in time, or used its claim to resolve an earlier write.
     NotClaimed => Unavailable, Known,
-        "nothing was written, because the object could not be locked for this conditional write in time: try again";
+        "nothing was written, because the object could not be locked in time: try again";
     /// A stored map is too large to be compared with its replacement.
     MapTooLarge => OverLimit, Limit,
         "nothing was written, because the stored map is too large to be replaced: change it with updates, or delete \
@@ -97,6 +97,10 @@ causes! {
     ChangeInDoubt => Uncertain, Known,
         "the change may or may not have been applied, because the database did not respond in time: check the \
         current settings before you repeat it";
+    /// The request depends on whether an object has expired.
+    WrongClock => Unavailable, Known,
+        "objects that can expire are unavailable, because the server's clock has jumped or is out of sync: try again \
+        later, or use another server";
     /// A write has an invalid value in the field that `expire_at_field` names.
     InvalidDeadline { mistake: DeadlineMistake } => Invalid, None,
         "nothing was written, because the deadline in the bucket's expire_at_field " mistake

@@ -184,6 +184,7 @@ metrics! { pub static {
 // New ones go here.
 pub(crate) static {
     MAP_OP_GUESSES: Counter, "ombak_map_op_guesses_total", [], "map updates without a context that could mean either a removal (released `MapOp` layout) or an addition (preview layout); the server treated them as removals";
+    CLOCK_JUMP: Gauge, "ombak_clock_jump_seconds", [], "size of a recent jump of the system clock that the server does not fully trust yet, otherwise 0";
     IDEMPOTENCY_KEYS: Gauge, "ombak_idempotency_keys", [], "idempotency keys that count towards `idempotency_keys_max`";
     ARCHIVE_LAG: Gauge, "ombak_archive_lag_seconds", [], "seconds since the oldest write that cannot yet be restored from the archive";
     ARCHIVE_WRITE_AGE: Gauge, "ombak_archive_restorable_age_seconds", [], "seconds since the newest write that can be restored from the archive";

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::fmt::Display;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -51,6 +51,20 @@ pub(crate) fn guess(peer: Option<SocketAddr>) {
              `adds` (preview protocol), and the server chose `removes`. If the client meant `adds`, connect the \
              client to the pbc_preview_listen address. If the client meant `removes`, send a context or set \
              map_op_layout = \"released\" to silence this warning"
+        );
+    }
+}
+
+/// Logs a deadline that is valid, but probably an unset time.
+pub(crate) fn ancient_deadline(bucket: &str) {
+    static LIMIT: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);
+    let bucket = shortened(bucket);
+    if let Some(suppressed) = LIMIT.admit(Ipv4Addr::UNSPECIFIED.into(), bucket, Instant::now()) {
+        tracing::warn!(
+            target: "ombak::telemetry::refused",
+            bucket, suppressed,
+            "a write has a deadline before September 2001, so its object expires at once: the client may have sent an \
+             unset time"
         );
     }
 }

@@ -1,5 +1,7 @@
 //! Objects that expire, on each store. The tests set the clock.
 
+mod queue;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -77,9 +79,12 @@ async fn listed(listing: Result<Listing, EngineError>) -> Vec<String> {
 }
 
 impl World {
-    async fn embedded(mut expiry: ExpiryOptions) -> Self {
+    async fn embedded(expiry: ExpiryOptions) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let store: Arc<dyn Store> = Arc::new(open_packed(dir.path()));
+        Self::over(Arc::new(open_packed(dir.path())), dir, expiry).await
+    }
+
+    async fn over(store: Arc<dyn Store>, dir: TempDir, mut expiry: ExpiryOptions) -> Self {
         // This is after all times that the store has granted.
         let tomorrow = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() + 86_400;
         let wall = Arc::new(AtomicU64::new(tomorrow * 1_000_000));
@@ -374,7 +379,7 @@ async fn a_changed_property_holds_for_what_is_stored(world: World) {
 }
 
 async fn the_sweep_removes_what_has_expired_and_nothing_else(world: World) {
-    // These are more than a page of the search.
+    // These are more than a page of the rebuild.
     let old: Vec<_> = (0..600).map(|key| object("plain", key.to_string())).collect();
     let (set, deleted, renewed) = (object("sets", "k"), object("plain", "deleted"), object("plain", "renewed"));
     let for_ever = object("counters", "k");
@@ -396,14 +401,14 @@ async fn the_sweep_removes_what_has_expired_and_nothing_else(world: World) {
             world.pass(AGE_MAX - SECOND * 10).await;
         }
     };
-    // It has been searched since it expired, but another server could still be about to renew it.
+    // It has expired, but another server could still be about to renew it.
     live_for(2).await;
     assert_eq!(world.stored(&old[0]).await.len(), 1);
     live_for(3).await;
     for name in old.iter().chain([&set]) {
         assert_eq!(world.stored(name).await, [], "{name:?}");
     }
-    // Only the embedded store can find tombstones.
+    // Only the embedded store's rebuild can find tombstones.
     assert_eq!(world.stored(&deleted).await.is_empty(), world.embedded.is_some());
     assert_eq!(world.stored(&renewed).await.len(), renewals);
     assert_eq!(world.fetch(&for_ever).await, Some(Value::Counter(1)));

@@ -272,8 +272,9 @@ async fn more_numbers_are_used_than_are_reserved_at_a_time() {
 #[tokio::test]
 async fn times_do_not_come_again_after_a_power_failure() {
     let powered = Powered::on();
-    let an_hour_ahead = SystemTime::now().duration_since(UNIX_EPOCH).unwrap() + Duration::from_secs(3600);
-    let bound = powered.store.grant(Time(u64::try_from(an_hour_ahead.as_micros()).unwrap())).unwrap().until;
+    // An actor that is more than a minute ahead would be replaced.
+    let ahead = SystemTime::now().duration_since(UNIX_EPOCH).unwrap() + Duration::from_secs(25);
+    let bound = powered.store.grant(Time(u64::try_from(ahead.as_micros()).unwrap())).unwrap().until;
     let powered = powered.restarted();
     let told = time_of_an_update(&powered).await;
     assert!(told > bound);

@@ -114,7 +114,7 @@ fn a_long_poll_and_a_stream_wait_for_their_prefix_and_tell_of_expiry() {
         id = event[2].replace("id: ", "");
     }
     server.printed(&["props", "set", "maps/b", r#"{"props":{"expire_after_ms":1}}"#]);
-    lines.find(|line| line == r#"data: {"key":"a1","deleted":true}"#).unwrap();
+    lines.find(|line| line == r#"data: {"key":"a1","deleted":true,"expired":true}"#).unwrap();
     server.printed(&["props", "set", "maps/b", r#"{"props":{"expire_after_ms":0}}"#]);
     let end: Vec<_> = lines.skip_while(|line| line != "event: error").collect();
     assert!(end.len() == 3 && end[1].contains(r#""code":"gone""#), "{end:?}");

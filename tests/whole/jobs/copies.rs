@@ -11,6 +11,7 @@ use serde_json::Value as Json;
 use tempfile::TempDir;
 
 use super::health::Metrics;
+use super::removals;
 use crate::clients::{self, Outcome, json};
 use crate::ledger::{Ledger, Window};
 use crate::model::Value;
@@ -23,11 +24,13 @@ use crate::settings::SETTINGS;
 struct Copy<'a> {
     parts: Vec<(&'a Ledger, Window)>,
     dir: TempDir,
+    /// The round, if the copy has all of its buckets.
+    whole: Option<&'a Round>,
 }
 
 impl<'a> Copy<'a> {
     fn make(
-        round: &Round,
+        round: &'a Round,
         ledgers: impl IntoIterator<Item = &'a Ledger>,
         is_one_moment: bool,
         make: impl FnOnce(&Path) -> Outcome,
@@ -39,7 +42,7 @@ impl<'a> Copy<'a> {
             ledger.close(window);
             window.is_one_moment = is_one_moment && !SETTINGS.is_shared;
         }
-        Ok(Self { parts, dir })
+        Ok(Self { parts, dir, whole: is_one_moment.then_some(round) })
     }
 
     fn path(&self, name: &str) -> String {
@@ -59,6 +62,7 @@ impl<'a> Copy<'a> {
             window.is_ageing = true;
             clients::compare_all(place, ledger, window);
         }
+        self.whole.inspect(|round| removals::check_copy(round, place));
     }
 
     fn compare_lines(&mut self) {

@@ -14,6 +14,7 @@ pub mod properties;
 pub mod queries;
 pub mod queues;
 pub mod readers;
+pub mod removals;
 pub mod sales;
 pub mod search;
 pub mod space;

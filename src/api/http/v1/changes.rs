@@ -23,7 +23,7 @@ use crate::api::http::response::{self, Response};
 use crate::api::json::text::push_bytes;
 use crate::api::riak::Switch;
 use crate::domain::feed::Token;
-use crate::engine::{ChangeFeed, Page, Since};
+use crate::engine::{Absence, ChangeFeed, Page, Since};
 use crate::support::budget::{Allowance, SMALL_BYTES_MAX};
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::request::Severity;
@@ -102,45 +102,56 @@ enum Changes {
 }
 
 impl Changes {
-    fn push(&self, json: &mut Vec<u8>, at: usize, key: &[u8]) {
-        let is_deleted = match self {
-            Self::Deleted(are_deleted) => {
+    /// The places of the keys to report, each with the reason why it has no object.
+    fn reported(&self, page: &Page) -> Vec<(usize, Option<Absence>)> {
+        let is_absent = |at: usize| match self {
+            Self::Deleted(are_deleted) => are_deleted[at],
+            Self::Values(values) => values.items[at].1,
+        };
+        let change = |at: usize| Some((at, if is_absent(at) { Some(page.absence(at)?) } else { None }));
+        (0..page.keys.len()).filter_map(change).collect()
+    }
+
+    fn push(&self, json: &mut Vec<u8>, page: &Page, (at, absence): (usize, Option<Absence>)) {
+        match self {
+            Self::Deleted(_) => {
                 json.extend(b"{\"key\":");
-                push_bytes(json, key);
-                are_deleted[at]
+                push_bytes(json, &page.keys[at]);
             }
             Self::Values(values) => {
-                let (place, is_deleted) = &values.items[at];
+                let (place, _) = &values.items[at];
                 // A change is one line. A JSON document can have line ends only as white space.
                 let unclosed = values.json[place.start..place.end - 1].iter();
                 json.extend(unclosed.map(|&byte| if matches!(byte, b'\n' | b'\r' | b'\t') { b' ' } else { byte }));
-                *is_deleted
             }
-        };
-        json.extend_from_slice(if is_deleted { b",\"deleted\":true}" } else { b",\"deleted\":false}" });
+        }
+        json.extend_from_slice(match absence {
+            None => b",\"deleted\":false}",
+            Some(Absence::Deleted) => b",\"deleted\":true}",
+            Some(Absence::Expired) => b",\"deleted\":true,\"expired\":true}",
+        });
     }
 
     fn json(self, page: &Page, next: &Token) -> Vec<u8> {
         let mut json = b"{\"changes\":[".to_vec();
-        for (at, key) in page.keys.iter().enumerate() {
-            json.extend((at > 0).then_some(b','));
-            self.push(&mut json, at, key);
+        for (number, change) in self.reported(page).into_iter().enumerate() {
+            json.extend((number > 0).then_some(b','));
+            self.push(&mut json, page, change);
         }
         json.extend(format!("],\"next\":\"{}\",\"more\":{}}}\n", next.encode(), page.has_more).bytes());
         json
     }
 
     fn events(self, page: &Page, next: &Token) -> Vec<u8> {
-        if page.keys.is_empty() {
-            return position_event(next);
-        }
+        let reported = self.reported(page);
+        let Some(&(last, _)) = reported.last() else { return position_event(next) };
         let mut text = Vec::new();
-        for (at, (key, cursor)) in page.keys.iter().zip(page.cursors.iter().cloned()).enumerate() {
+        for (at, absence) in reported {
             text.extend(b"event: change\ndata: ");
-            self.push(&mut text, at, key);
+            self.push(&mut text, page, (at, absence));
             text.push(b'\n');
-            if at + 1 < page.keys.len() {
-                push_id(&mut text, &Token { cursor, ..*next });
+            if at < last {
+                push_id(&mut text, &Token { cursor: page.cursors[at].clone(), ..*next });
             }
         }
         push_id(&mut text, next);
@@ -202,6 +213,7 @@ impl Reader {
         };
         let mut feed = self.feed.clone();
         feed.confirm(&page).await?;
+        let has_changes = !changes.reported(&page).is_empty();
         let mut text =
             if self.is_stream { changes.events(&page, feed.token()) } else { changes.json(&page, feed.token()) };
         text.shrink_to_fit();
@@ -213,7 +225,7 @@ impl Reader {
             self.shared.engine.afford(text.len().max(SMALL_BYTES_MAX + 1), receipt).await?;
         }
         (self.feed, self.has_more) = (feed, page.has_more);
-        check(&self.rights, &self.asked).map(|()| (!page.keys.is_empty(), text))
+        check(&self.rights, &self.asked).map(|()| (has_changes, text))
     }
 
     /// Waits for a reason to read again. Returns `false` if the deadline had passed, or the server stops.

@@ -12,6 +12,8 @@ pub(super) struct Whole {
     pub(super) base: Point,
     pub(super) base_bytes: u64,
     pub(super) log_bytes: u64,
+    /// The latest time of the base and of these segments.
+    pub(super) latest: Moment,
     /// This holds until the backlog is lost once more.
     pub(super) losses: u64,
 }
@@ -96,6 +98,7 @@ impl Progress {
         (self.last_shipped, self.uploaded_bytes) = (time, self.uploaded_bytes + bytes);
         if let Some(whole) = self.whole.as_mut().filter(|whole| whole.losses == losses) {
             whole.log_bytes += bytes;
+            whole.latest = whole.latest.max(time);
             self.restorable = self.restorable.max(Some(time));
             self.complete_at = self.complete_at.max(time);
         }

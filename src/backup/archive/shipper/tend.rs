@@ -20,6 +20,7 @@ use crate::backup::archive::time::Moment;
 use crate::backup::dump::Backup;
 use crate::support::budget::{Allowance, MemoryBudget};
 use crate::support::spill::Spill;
+use crate::support::wall_clock;
 
 /// The longest time between two comparisons.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(15 * 60);
@@ -52,6 +53,10 @@ impl Shipper {
     /// This does not depend on base backups, because they fail while the archive is full.
     pub(super) async fn apply_retention(&self, history: &History) -> Infallible {
         loop {
+            if !wall_clock::unconfirmed_lead().is_zero() {
+                sleep(self.check_interval()).await;
+                continue;
+            }
             let withdrawn = self.lineage.get().and_then(|lineage| lineage.withdrawn);
             let pruned = prune(history, self.options.retention, withdrawn).await.and_then(|now| {
                 if now == withdrawn { Ok(()) } else { self.remember(|lineage| lineage.withdrawn = now) }
@@ -92,8 +97,9 @@ impl Shipper {
 
     fn is_base_due(&self) -> bool {
         let whole = self.progress().whole(self.backlog.state().losses);
-        whole.is_none_or(|Whole { base, base_bytes, log_bytes, .. }| {
-            let is_old = log_bytes > 0 && base.time.age() >= self.base_interval();
+        whole.is_none_or(|Whole { base, base_bytes, log_bytes, latest, .. }| {
+            // A restore to a time stops at the first write with a later one.
+            let is_old = log_bytes > 0 && (base.time.age() >= self.base_interval() || latest.is_in_future());
             // The history of a former primary must not seem to continue after the promotion.
             !self.is_replaced() && (is_old || log_bytes >= base_bytes.max(LOG_BYTES_MIN))
         })
@@ -138,7 +144,8 @@ impl Shipper {
                 // The new primary has deleted this history's data on purpose, so nothing needs to be uploaded again.
                 let time = self.last_base_time().unwrap_or_default();
                 let base = Point { position: before.position, time, run: lineage.run_of(before.position) };
-                self.progress().note_whole(Whole { base, base_bytes: 0, log_bytes: 0, losses: before.losses }, time);
+                self.progress()
+                    .note_whole(Whole { base, base_bytes: 0, log_bytes: 0, latest: time, losses: before.losses }, time);
                 return Ok(Found::Whole(bases));
             }
             if let Some(start) = lineage.record.as_ref().and_then(|record| record.start) {
@@ -184,8 +191,9 @@ impl Shipper {
                 "the next start may not notice if the archive loses its last base backup"
             );
         }
+        let latest = chain.segments.iter().map(|segment| segment.end.time).fold(base.time, Moment::max);
         self.progress()
-            .note_whole(Whole { base, base_bytes, log_bytes, losses: before.losses }, tip.time.max(base.time));
+            .note_whole(Whole { base, base_bytes, log_bytes, latest, losses: before.losses }, tip.time.max(base.time));
         Ok(Found::Whole(bases))
     }
 
@@ -198,15 +206,19 @@ impl Shipper {
         follows_gap: bool,
     ) -> Result<(), ArchiveError> {
         // These are left from failed attempts. If a locked bucket refuses to delete them, retention does so later.
-        let (last, position) = (bases.last().map(|base| base.time), self.backlog.state().position);
-        drop(delete_parts(history, |base| Some(base.time) > last && lineage.owns(base, position)).await);
+        let last = bases.last().copied();
+        let position = self.backlog.state().position;
+        let is_new = |base: Point| last.is_none_or(|last| base.time > last.time && base.position >= last.position);
+        drop(delete_parts(history, |base| is_new(base) && lineage.owns(base, position)).await);
         if self.backlog.state().shipped.is_none() {
             self.backlog.begin().map_err(ArchiveError::Backlog)?;
         }
         let begun = Moment(self.backlog.now_us());
         let (snapshot, position, time) = self.store.snapshot_with_position().await?;
-        // The clock may have gone back.
-        let time = Moment::of(time).max(begun).max(Moment(last.max(self.last_base_time()).unwrap_or_default().0 + 1));
+        // The clock may have gone back. The new base must sort after the last one, which a later position ensures.
+        let is_binding = |time: &Moment| !time.is_in_future() || last.is_some_and(|last| last.position >= position);
+        let earlier = last.map(|base| base.time).into_iter().chain(self.last_base_time()).filter(is_binding);
+        let time = earlier.map(|time| Moment(time.0 + 1)).fold(Moment::of(time).max(begun), Moment::max);
         let base = Point { position, time, run: lineage.run_of(position) };
         let memory = Allowance::new(&budget.answers, Duration::MAX);
         let backup = Backup::start(snapshot, false, memory, Spill::in_dir(&self.options.data_dir));

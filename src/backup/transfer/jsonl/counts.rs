@@ -13,4 +13,7 @@ pub(crate) struct Counts {
     /// Skipped because their keys exist.
     #[serde(default)]
     pub(crate) existing: u64,
+    /// Imported with a value in their deadline field that is no deadline.
+    #[serde(default)]
+    pub(crate) invalid_deadlines: u64,
 }

@@ -60,7 +60,7 @@ pub(crate) async fn export(
         objects += 1;
     }
     output.sink.write_lines(&batch).await?;
-    Ok(Counts { objects, expired: scan.expired, existing: 0 })
+    Ok(Counts { objects, expired: scan.expired, ..Counts::default() })
 }
 
 struct Output<'a, S> {

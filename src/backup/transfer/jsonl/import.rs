@@ -218,9 +218,10 @@ impl<'a> Importer<'a> {
         self.batch_bytes = 0;
         let writes = self.batch.drain(..).map(|(number, is_continued, checked)| async move {
             let mut receipt = Receipt::until_synced();
-            (number, is_continued, engine.replace(checked, &mut receipt).await, receipt)
+            let has_invalid_deadline = checked.has_invalid_deadline;
+            (number, is_continued, has_invalid_deadline, engine.replace(checked, &mut receipt).await, receipt)
         });
-        for (number, is_continued, written, receipt) in join_all(writes).await {
+        for (number, is_continued, has_invalid_deadline, written, receipt) in join_all(writes).await {
             self.receipt.absorb(receipt);
             self.previous = written.as_ref().ok().cloned();
             if let Err(error) = written {
@@ -243,7 +244,10 @@ impl<'a> Importer<'a> {
                     engine.sync(self.receipt.clone()).await?;
                     return Err(ImportError::Line { number, reason: CHANGED.to_owned(), objects: self.counts.objects });
                 }
-                _ => self.counts.objects += u64::from(!is_continued),
+                _ => {
+                    self.counts.objects += u64::from(!is_continued);
+                    self.counts.invalid_deadlines += u64::from(has_invalid_deadline);
+                }
             }
         }
         Ok(())

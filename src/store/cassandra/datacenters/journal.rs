@@ -29,6 +29,8 @@ const PAGE_ROWS: usize = 4_096;
 const WRITTEN_TOGETHER: usize = 256;
 /// Follows the hour in the entry of an idempotency key. No removal has these bytes there, so release 0.4.0 skips it.
 const KEY_TAG: [u8; 2] = [1, 0xff];
+/// Ends the place of an expiry's entry. Releases up to 0.5.0 ignore it.
+const EXPIRY_TAG: u8 = 1;
 /// An entry also stands for its server's further writes to the object within this time.
 pub(super) const ENTRY_SPAN: Duration = Duration::from_secs(1);
 /// Entries of this age are deleted even if a datacenter has not read them.
@@ -60,6 +62,7 @@ pub(super) struct JournalEntry {
     /// Identifies the work.
     pub(super) hash: u128,
     pub(super) work: Work,
+    pub(super) is_expiry: bool,
 }
 
 pub(super) enum Work {
@@ -135,15 +138,18 @@ impl Journal {
     pub(in crate::store::cassandra) async fn append(
         &self,
         name: &ObjectName,
+        is_expiry: bool,
         time: Time,
         effort: Effort,
     ) -> Result<(), StoreError> {
         let hash = hash_of(name);
-        if self.appended.get(&hash).is_some_and(|last| (last..=later(last, ENTRY_SPAN)).contains(&time)) {
+        let work = hash ^ u128::from(is_expiry);
+        if self.appended.get(&work).is_some_and(|last| (last..=later(last, ENTRY_SPAN)).contains(&time)) {
             return Ok(());
         }
-        self.write(Shard::of(hash), time, vec![self.entry(time, hash, [Some(encode(name)), None])], effort).await?;
-        self.appended.insert(hash, time);
+        let entry = self.entry(time, hash, is_expiry, [Some(encode(name)), None]);
+        self.write(Shard::of(hash), time, vec![entry], effort).await?;
+        self.appended.insert(work, time);
         Ok(())
     }
 
@@ -157,7 +163,7 @@ impl Journal {
         let (time, mut entries) = (self.requests.clock.wall(), Vec::new());
         for Mutation { partition, changes } in mutations.iter().filter(|it| it.partition.table == Table::Terms) {
             for removal in changes.iter().map(|change| removals::encode(partition, change)) {
-                entries.push(self.entry(time, xxh3_128(&removal), [Some(Bytes::new()), Some(removal)]));
+                entries.push(self.entry(time, xxh3_128(&removal), false, [Some(Bytes::new()), Some(removal)]));
             }
         }
         for together in entries.chunks(WRITTEN_TOGETHER) {
@@ -176,12 +182,13 @@ impl Journal {
     ) -> Result<(), StoreError> {
         let details = [&hour.to_be_bytes()[..], &KEY_TAG, id].concat();
         let hash = xxh3_128(&details);
-        let entry = self.entry(time, hash, [Some(Bytes::new()), Some(details.into())]);
+        let entry = self.entry(time, hash, false, [Some(Bytes::new()), Some(details.into())]);
         self.write(Shard::of(hash), time, vec![entry], effort).await
     }
 
-    fn entry(&self, time: Time, hash: u128, columns: [Option<Bytes>; 2]) -> Change {
-        let place = [&self.local.0.to_be_bytes()[..], &hash.to_be_bytes()].concat();
+    fn entry(&self, time: Time, hash: u128, is_expiry: bool, columns: [Option<Bytes>; 2]) -> Change {
+        let place =
+            [&self.local.0.to_be_bytes()[..], &hash.to_be_bytes(), is_expiry.then_some(EXPIRY_TAG).as_slice()].concat();
         let row = vec![Part::Number(DATACENTERS), Part::Number(time.0.cast_signed()), Part::Blob(place.into())];
         Change::Put { row, columns, time }
     }
@@ -213,7 +220,14 @@ impl Journal {
             return None;
         }
         let columns = row.columns.clone().map(|column| column.map(|column| column.value));
-        Some(JournalEntry { time: Time(number_of(row)), hash, work: Work::decode(columns)? })
+        let is_expiry = place == [EXPIRY_TAG];
+        // The lane does not depend on the lowest bit.
+        Some(JournalEntry {
+            time: Time(number_of(row)),
+            hash: hash ^ u128::from(is_expiry),
+            work: Work::decode(columns)?,
+            is_expiry,
+        })
     }
 
     pub(super) async fn delete_minute(&self, minute: u64, effort: Effort) -> Result<(), StoreError> {

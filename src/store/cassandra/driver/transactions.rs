@@ -126,7 +126,7 @@ impl Decisions {
             remove_record: changed("DELETE FROM ks.records WHERE scope = 'all' AND name = ?").await?,
             read_setting,
             make_setting: changed("INSERT INTO ks.settings (name, value) VALUES (?, ?) IF NOT EXISTS").await?,
-            claim: changed("INSERT INTO ks.claims (id, holder) VALUES (?, ?) IF NOT EXISTS USING TTL 30").await?,
+            claim: changed("INSERT INTO ks.claims (id, holder) VALUES (?, ?) IF NOT EXISTS USING TTL ?").await?,
             read_claim,
             give_up: changed("DELETE FROM ks.claims WHERE id = ? IF holder = ?").await?,
         })

@@ -23,7 +23,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
 
@@ -33,6 +33,7 @@ use crate::domain::dot::Time;
 use crate::support::receipt::watermark::LogPosition;
 use crate::support::receipt::{FailureKind, StoreError};
 use crate::support::sorting::DynSort;
+use crate::support::wall_clock;
 
 pub(crate) use self::commits::Commit;
 pub(crate) use self::file::BacklogFile;
@@ -167,7 +168,8 @@ impl Backlog {
     pub(super) fn append(&self, first: LogPosition, entries: &[u8], has_room: impl Fn() -> bool) -> bool {
         let mut guard = self.lock();
         let state = &mut *guard;
-        (state.position, state.time_us) = (first.0 - 1, state.time_us.max(Time::of(SystemTime::now()).0));
+        state.position = first.0 - 1;
+        self.advance_time(state);
         for part in commits::parts(entries, COMMIT_BYTES) {
             if let Err(error) = state.add_commit(part) {
                 state.lose_after_write(&error);
@@ -350,10 +352,20 @@ impl Backlog {
         obsolete
     }
 
-    /// A time that no commit so far is after, and that no later one is before.
+    /// Times go back only after a large correction of the clock, and never within a file.
+    fn advance_time(&self, state: &mut State) {
+        let now_us = Time::of(wall_clock::system_time()).0;
+        if Duration::from_micros(state.time_us.saturating_sub(now_us)) > wall_clock::JUMP_MIN {
+            self.seal_open(state);
+            state.time_us = now_us;
+        }
+        state.time_us = state.time_us.max(now_us);
+    }
+
+    /// A time that no commit so far is after, and that no later one is before, unless the clock has been far ahead.
     pub(crate) fn now_us(&self) -> u64 {
         let mut state = self.lock();
-        state.time_us = state.time_us.max(Time::of(SystemTime::now()).0);
+        self.advance_time(&mut state);
         state.time_us
     }
 

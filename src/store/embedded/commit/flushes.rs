@@ -137,8 +137,8 @@ impl Commits {
             || new_log_bytes() >= self.log_unflushed_bytes_max
     }
 
-    /// Notes the growth of the log. If all writers wait for the budget, only this wakes the flusher.
-    pub(crate) fn note_log_growth(&self, queue: &mut Queue) {
+    /// Notes the growth of the log or of unlogged rows. If all writers wait for the budget, only this wakes the flusher.
+    pub(crate) fn note_growth(&self, queue: &mut Queue) {
         let memory_use = self.tree.memory_use(&queue.active);
         self.update_budget(queue, &memory_use);
         if queue.flusher_waits && self.is_flush_due(&memory_use) {

@@ -23,6 +23,7 @@ use tokio::sync::watch;
 use super::backlog::Backlog;
 use super::change_rows::{OpenChunks, Signals};
 use super::disk_space::{DiskSpace, Shortages};
+use super::expiry_rows::{CurrentRules, stored_rules};
 use super::log::{FrameBuilder, FrameLimits};
 use super::log_entry::{self, LogEntry};
 use super::long_keys::LongKeys;
@@ -64,6 +65,7 @@ pub(super) struct Commits {
     log_unflushed_bytes_max: u64,
     pub(super) frame_limits: FrameLimits,
     pub(super) long_keys: LongKeys,
+    pub(super) rules: CurrentRules,
     /// The memory that the rows of one write may take, in bytes.
     pub(super) write_bytes_max: usize,
     queue: CachePadded<Mutex<Queue>>,
@@ -192,6 +194,8 @@ impl Commits {
         position: LogPosition,
     ) -> Result<Self, StoreError> {
         let sweeps = Sweeps::load(&tree.view())?;
+        let rules = CurrentRules::default();
+        rules.set(&Arc::new(stored_rules(&tree.view())));
         let active = tree.active();
         let budget = WriteBudget::new(unflushed_size_bytes_max);
         budget.set_held(tree.memory_use(&active).size_bytes());
@@ -232,6 +236,7 @@ impl Commits {
             log_unflushed_bytes_max,
             frame_limits: FrameLimits::default(),
             long_keys: LongKeys::default(),
+            rules,
             write_bytes_max: usize::MAX,
             queue: CachePadded::new(Mutex::new(queue)),
             wake_committer: Condvar::new(),
@@ -348,14 +353,18 @@ impl Commits {
     ) -> Result<Prepared, StoreError> {
         let mut batch = Batch::new(view);
         batch.limit(self.write_bytes_max);
-        prepare::add_to(&mut batch, entry, object, self.limits)?;
-        Ok(batch.into_prepared())
+        let ruled_by = self.rules.serial();
+        let rule = if ruled_by == 0 { None } else { self.rules.of(entry) };
+        prepare::add_to(&mut batch, entry, object, self.limits, rule.as_deref())?;
+        let mut prepared = batch.into_prepared();
+        prepared.ruled_by = ruled_by;
+        Ok(prepared)
     }
 
     /// Takes the lock at a moment when the prepared rows are valid.
     ///
     /// The engine ensures that no other request writes the object, but background work may have changed its header. The
-    /// write is then prepared again. If a cleanup is copying the object, the write is extended to the copy. A write
+    /// write is then prepared again, as it is after a change of the expiry rules. If a cleanup is copying the object, the write is extended to the copy. A write
     /// that needs a sweep cancels the copy instead.
     #[inline]
     fn lock_for(&self, entry: &mut LogEntry, prepared: &mut Prepared) -> Result<MutexGuard<'_, Queue>, StoreError> {
@@ -372,7 +381,8 @@ impl Commits {
                 queue.copy = None;
             }
             let copy = queue.copy_for(entry).map(|copy| copy.ids);
-            if queue.is_overtaken(entry, prepared.seen) || (mirrored.is_some() && mirrored != copy) {
+            let is_outdated = queue.is_overtaken(entry, prepared.seen) || prepared.ruled_by != self.rules.serial();
+            if is_outdated || (mirrored.is_some() && mirrored != copy) {
                 overtaken.get_or_insert_with(|| OvertakenWriter::new(&self.overtaken_writers));
                 drop(queue);
                 // The old rows can be as large as the request, so they are freed first.
@@ -434,7 +444,8 @@ impl Commits {
         let position = LogPosition(queue.position.0 + 1);
         queue.position = position;
         if let Some((name, feeds)) = in_feeds {
-            feeds.entries(name).for_each(|entry| queue.chunks.add(&entry, position, &mut prepared.changes));
+            let event = entry.event();
+            feeds.entries(name).for_each(|entry| queue.chunks.add(&entry, event, position, &mut prepared.changes));
             queue.feed_head = position;
         }
         if !prepared.queued.is_empty() {

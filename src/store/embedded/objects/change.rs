@@ -93,7 +93,7 @@ fn has_long_names<'a>(paths: impl Iterator<Item = &'a Path>) -> bool {
     paths.flat_map(Path::fields).try_fold(NAMES_BYTES_MAX, |left, field| left.checked_sub(field.name.len())).is_none()
 }
 
-/// Adds the rows that a delta changes to the batch. The caller may have read the object already.
+/// Adds the rows that a delta changes to the batch.
 ///
 /// # Errors
 /// When a necessary row cannot be read. The batch must not be used then.
@@ -101,13 +101,9 @@ pub(crate) fn apply(
     batch: &mut Batch,
     limits: RowLimits,
     object: &ObjectName,
-    found: Option<Box<StoredObject>>,
+    mut found: Box<StoredObject>,
     delta: &Delta,
 ) -> Result<(), StoreError> {
-    let mut found = match found {
-        Some(found) => found,
-        None => StoredObject::find(batch, object)?,
-    };
     let StoredObject { name, row: before, header } = &mut *found;
     let header = header.get_or_insert_with(|| Header::new(RowId::of(delta.dot)));
     ObjectChange { batch, limits, object, dot: delta.dot, name, header, indexed: None, ended_modified: None }

@@ -13,6 +13,7 @@ use super::packed::{ActorList, Packed};
 use super::packed_v4::PackedRows;
 use crate::domain::content::Content;
 use crate::domain::dot::{ActorId, Dot, Time};
+use crate::domain::expiry::last_update;
 use crate::store::embedded::options::RowLimits;
 use crate::store::embedded::row_key::{self, RowId, RowKey};
 use crate::store::embedded::row_value;
@@ -179,7 +180,7 @@ impl Header {
     }
 
     /// The dots of the root's live presence cells.
-    pub(crate) fn presence(&self) -> impl Iterator<Item = Dot> {
+    pub(crate) fn presence(&self) -> impl Iterator<Item = Dot> + Clone {
         self.actors.iter().filter_map(|&(actor, time)| Some(Dot { actor, time: time? }))
     }
 
@@ -293,13 +294,21 @@ impl Header {
     /// The time of the [last write](crate::domain::expiry::Lifetime::written), by the value of the header's row
     /// without its version. `None` if the header alone does not tell it.
     pub(crate) fn last_write_in(mut value: &[u8]) -> Option<Duration> {
-        let mut updated = None;
-        let beginning = Beginning::take(&mut value, |(_, time)| updated = updated.max(time))?;
-        let mut last = updated.map(|time| Duration::from_micros(time.0));
+        let mut presence = SmallVec::<[Dot; 4]>::new();
+        let beginning = Beginning::take(&mut value, |(actor, time)| {
+            time.into_iter().for_each(|time| presence.push(Dot { actor, time }))
+        })?;
+        let mut last = last_update(presence.iter().copied()).map(|time| Duration::from_micros(time.0));
         for _ in 0..beginning.sibling_count {
             last = last.max(Some(take_sibling(&mut value)?.summary?.modified()));
         }
         last
+    }
+
+    /// The same for a decoded header.
+    pub(crate) fn last_write(&self) -> Option<Duration> {
+        let updated = last_update(self.presence()).map(|time| Duration::from_micros(time.0));
+        self.siblings.iter().try_fold(updated, |last, sibling| Some(last.max(Some(sibling.summary?.modified()))))?
     }
 
     /// The size of the plain values, as far as the header tells it, in bytes.
@@ -463,7 +472,8 @@ mod tests {
             let modified = header.siblings.iter().map(|sibling| sibling.summary.map(Summary::modified));
             let updated = header.presence().map(|dot| Some(Duration::from_micros(dot.time.0)));
             let times: Option<Vec<_>> = modified.chain(updated).collect();
-            prop_assert_eq!(Header::last_write_in(&value), times.and_then(|times| times.into_iter().max()));
+            prop_assert_eq!(Header::last_write_in(&value), header.last_write());
+            prop_assert_eq!(header.last_write(), times.and_then(|times| times.into_iter().max()));
             for end in 0..value.len() {
                 let cut = Header::decode(value.slice(..end));
                 prop_assert_eq!(cut, Err(StoreError::Damaged { what: "object header" }));

@@ -172,7 +172,7 @@ fn sibling_key(sibling: &SiblingEntry) -> CellKey {
 ///
 /// # Errors
 /// When a row cannot be read.
-pub(super) fn values(view: &TreeView, header: &Header, register: Option<&CellKey>) -> Result<LiveCells, StoreError> {
+pub(crate) fn values(view: &TreeView, header: &Header, register: Option<&CellKey>) -> Result<LiveCells, StoreError> {
     let mut cells = Vec::with_capacity(header.actors.len() + header.siblings.len() + usize::from(register.is_some()));
     add_presence(header, &mut cells);
     siblings(view, header, &Selection::Siblings, &mut cells)?;

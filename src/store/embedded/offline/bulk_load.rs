@@ -107,7 +107,7 @@ impl BulkLoad for TableLoad<'_> {
         let row = open.header.as_ref().map(|(_, row)| row.clone());
         let header = row.as_ref().map(Header::of_row).transpose()?;
         let found = Box::new(StoredObject { name: row_key::name(&open.name), row, header });
-        change::apply(&mut batch, self.limits, &open.name, Some(found), &delta)?;
+        change::apply(&mut batch, self.limits, &open.name, found, &delta)?;
         for (key, value) in batch.into_rows() {
             match key.starts_with(row_key::names()) {
                 true => open.header = Some((key, value)),

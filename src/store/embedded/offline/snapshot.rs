@@ -40,7 +40,7 @@ fn replay_in_memory(examined: Examined, limits: RowLimits) -> Result<TreeView, L
     let Examined { tables: mut view, mut recovered, .. } = examined;
     while let Some((position, entry)) = recovered.next()? {
         let mut batch = Batch::new(view.clone());
-        prepare::add_to(&mut batch, &LogEntry::decode(entry)?, None, limits)?;
+        prepare::add_to(&mut batch, &LogEntry::decode(entry)?, None, limits, None)?;
         view.write(batch.into_prepared().changes, position);
     }
     Ok(view)

@@ -38,6 +38,8 @@ pub(crate) struct Prepared {
     pub(crate) queued: Vec<Queued>,
     /// The sequence number.
     pub(crate) seen: SequenceNumber,
+    /// The serial number of the latest expiry rule that the write knew.
+    pub(crate) ruled_by: u64,
 }
 
 impl View for Batch {
@@ -166,6 +168,6 @@ impl Batch {
             let deleted = changes.rows.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key);
             self.view.transient_among(&mut deleted.chain(deleted_last))
         };
-        Prepared { changes, transient, queued: self.queued, seen: self.view.sequence() }
+        Prepared { changes, transient, queued: self.queued, seen: self.view.sequence(), ruled_by: 0 }
     }
 }

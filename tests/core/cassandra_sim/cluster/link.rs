@@ -1,7 +1,7 @@
 //! The connection of one server to the cluster. It acts like the real driver, counts requests, and fails those that a test
 //! chooses.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ pub struct ServerLink {
     cluster: Arc<Cluster>,
     server: usize,
     /// How far the server's clock is ahead of the replicas' clocks.
-    clock_ahead_us: i64,
+    clock_ahead_us: AtomicI64,
     /// The server is stopped until then.
     stopped: Mutex<Option<Instant>>,
     /// Whether all transactions of the server are lost.
@@ -78,7 +78,7 @@ pub struct Traffic {
 
 impl ServerLink {
     pub fn new(cluster: &Arc<Cluster>, server: usize, clock_ahead: Duration) -> Arc<Self> {
-        let clock_ahead_us = clock_ahead.as_micros() as i64;
+        let clock_ahead_us = AtomicI64::new(clock_ahead.as_micros() as i64);
         Arc::new(Self {
             cluster: cluster.clone(),
             server,
@@ -171,6 +171,10 @@ impl ServerLink {
     }
 
     /// The requests of the server since the last call.
+    pub fn set_clock_ahead(&self, ahead: Duration) {
+        self.clock_ahead_us.store(ahead.as_micros() as i64, Ordering::Relaxed);
+    }
+
     pub fn take_traffic(&self) -> Traffic {
         std::mem::take(&mut self.traffic.lock().unwrap())
     }
@@ -277,7 +281,7 @@ impl Database for ServerLink {
 
     fn clocks(&self) -> Answer<'_, Vec<ClockReading>> {
         Box::pin(async {
-            let ahead_us = -self.clock_ahead_us;
+            let ahead_us = -self.clock_ahead_us.load(Ordering::Relaxed);
             Ok(vec![ClockReading { ahead_us, round_trip: Duration::ZERO }; REPLICAS])
         })
     }

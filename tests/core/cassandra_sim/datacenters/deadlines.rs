@@ -97,9 +97,14 @@ async fn deadlines_are_refused_while_an_earlier_release_has_a_lease_in_any_datac
     for side in [EAST, WEST] {
         let holder = Some(u128::from_be_bytes(*b"feed of 0.4.0..."));
         let bound = Time((EPOCH + network.now() + MINUTE / 6).as_micros() as u64);
-        network.write(side, Update::Slot(side, 1, Slot { actor: ActorId(7), holder, version: 1 << 20, bound }));
-        assert!(use_deadlines(&east).await.unwrap_err().contains("expire_at_field cannot be set"));
-        sleep(MINUTE / 4).await;
+        let slot = Slot { actor: ActorId(7), holder, version: 1 << 20, bound };
+        network.write(side, Update::Slot(side, 1, slot.clone()));
+        // After the lease has ended, its server may only be stalled.
+        for _ in 0..2 {
+            assert!(use_deadlines(&east).await.unwrap_err().contains("expire_at_field cannot be set"));
+            sleep(MINUTE / 4).await;
+        }
+        network.write(side, Update::Slot(side, 1, Slot { holder: None, version: 2 << 20, ..slot }));
     }
     use_deadlines(&east).await.unwrap();
 }

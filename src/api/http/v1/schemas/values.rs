@@ -110,7 +110,9 @@ fn objects() -> Named {
         ("FailedItem", keyed(&all(json!({ "error": schema("Problem") })))),
         ("MissingItem", keyed(&missing)),
     ]);
-    let changed = |item: &Json| extended(item, json!({ "deleted": of_type("boolean") }), &[]);
+    let expired = json!({ "description": "Present if the object was deleted because it expired.", "type": "boolean" });
+    let changed =
+        |item: &Json| extended(item, json!({ "deleted": of_type("boolean"), "expired": expired }), &["expired"]);
     let changes = items.iter().map(|(name, item)| (&*name.replace("Item", "Change").leak(), changed(item)));
     let changes = changes.chain([("KeyChange", changed(&all(json!({ "key": schema("Bytes") }))))]).collect();
     let changes = union_of("Change", "A key that may have changed. Includes the object if `values=true`.", changes);

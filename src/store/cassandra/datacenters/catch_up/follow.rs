@@ -12,6 +12,7 @@ use futures_util::future::try_join;
 
 use super::{CatchUp, WINDOW_PERMITS, describe_failure, describe_object};
 use crate::domain::dot::Time;
+use crate::domain::feed::Event;
 use crate::domain::key::DEFAULT_TYPE;
 use crate::store::cassandra::check::PAGE_ROWS;
 use crate::store::cassandra::database::{Part, Row};
@@ -158,9 +159,12 @@ impl CatchUp<'_> {
         let requests = &self.datacenters.copying;
         match &entry.work {
             Work::Object(name) => {
-                self.reconcile(name).await?;
-                self.writer.changes.append_now(name, self.writer.changes.covers(&name.bucket)).await?;
-                Ok(())
+                let event = match self.reconcile(name).await? {
+                    Event::Other if entry.is_expiry => Event::Expiry,
+                    event => event,
+                };
+                let feeds = self.writer.changes.duties(&name.bucket, self.datacenters.now()).feeds;
+                self.writer.changes.append_now(name, feeds, event).await
             }
             Work::Removal(removal) => requests.write(removal, self.local()).await,
             Work::Key { id, hour } => {

@@ -19,10 +19,12 @@ use super::progress::Progress;
 use super::state::Entry;
 use super::{Datacenters, PERIOD, REQUIRED_READ_TIME};
 use crate::domain::dot::Time;
+use crate::domain::feed::Event;
 use crate::domain::key::ObjectName;
 use crate::domain::printable;
 use crate::domain::selection::Selection;
 use crate::store::ResolveRace;
+use crate::store::cassandra::change_log::Duties;
 use crate::store::cassandra::change_rows::{minute_of, start_of};
 use crate::store::cassandra::clock::{earlier, later};
 use crate::store::cassandra::database::Replicas;
@@ -188,17 +190,20 @@ impl CatchUp<'_> {
         self.has_gap_after(self.progress(0..LANES).cursor)
     }
 
-    /// Copies an object from the other datacenters, and updates its name and its index entries.
-    async fn reconcile(&self, name: &ObjectName) -> Result<(), StoreError> {
-        let Writer { reader, names, options, .. } = self.writer;
+    /// Copies an object from the other datacenters, and updates its name, its index entries and the expiry queue.
+    /// Returns the event for its feed.
+    async fn reconcile(&self, name: &ObjectName) -> Result<Event, StoreError> {
+        let Writer { reader, names, options, changes, .. } = self.writer;
         let marked = self.datacenters.copy(name, Effort { is_listing: false, ..Effort::LISTING }).await?;
         if !marked.is_empty() {
             let (object, requests, effort) = (rows::partition(name), &self.datacenters.copying, self.everywhere()?);
             try_join_all(marked.iter().map(|row| marked_presence::purge(row, &object, requests, effort))).await?;
         }
-        let found = match reader.find(name, &Selection::values(), false, self.local()).await {
+        let Duties { expiry_rule, expiry_gap, .. } = changes.duties(&name.bucket, self.datacenters.now());
+        let selections = expiry_rule.as_ref().map_or_else(Selection::values, |rule| rule.policy.expiry.selections());
+        let found = match reader.find(name, &selections, false, self.local()).await {
             // Clients that read the object get this error. It must not stop the catch-up of other objects.
-            Err(StoreError::Damaged { .. }) => return Ok(()),
+            Err(StoreError::Damaged { .. }) => return Ok(Event::Other),
             found => found?,
         };
         let siblings = found.siblings.unwrap_or_default();
@@ -207,7 +212,12 @@ impl CatchUp<'_> {
             let chunks = Stream::new(rows::partition(name), rows::chunk_rows(sibling.dot), PAGE_CHUNKS);
             reader.requests.repair(chunks, self.everywhere()?).await?;
         }
-        if found.cells.iter().any(is_living) {
+        reader.requests.write_all(expiry_gap.as_slice(), self.local()).await?;
+        if let Some(rule) = expiry_rule {
+            changes.expiry_queue.add_remote(&rule.policy, name, &found.cells).await?;
+        }
+        let exists = found.cells.iter().any(is_living);
+        if exists {
             names.ensure(name, false, self.local()).await?;
         } else {
             names.mark(name, self.local()).await?;
@@ -217,7 +227,7 @@ impl CatchUp<'_> {
         if siblings.len() > 1 && !self.writer.is_standby() {
             (self.resolve)(name.clone()).await?;
         }
-        Ok(())
+        Ok(if exists { Event::Write } else { Event::Other })
     }
 
     /// Deletes the oldest minute of the journal, once every datacenter has read it or its retention has ended.

@@ -6,6 +6,7 @@
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use futures_util::TryFutureExt;
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 
@@ -151,7 +152,9 @@ impl CatchUp<'_> {
             let keys = self.step(pass, &bucket.bucket_type, "a list of keys".into(), list).await?;
             let mut names: Vec<_> = keys.into_iter().map(|key| ObjectName { bucket: bucket.clone(), key }).collect();
             try_join_all(names.iter().map(|name| {
-                self.step(pass, &name.bucket.bucket_type, describe_object(name), move || self.reconcile(name))
+                self.step(pass, &name.bucket.bucket_type, describe_object(name), move || {
+                    self.reconcile(name).map_ok(drop)
+                })
             }))
             .await?;
             if names.len() < SCANNED_TOGETHER {
@@ -185,7 +188,7 @@ impl CatchUp<'_> {
     async fn reconcile_unlisted(&self, name: &ObjectName) -> Result<(), StoreError> {
         match self.writer.reader.exists(name, self.local()).await {
             Ok(true) if self.writer.names.has(name, self.local()).await? => Ok(()),
-            Ok(true) => self.reconcile(name).await,
+            Ok(true) => self.reconcile(name).await.map(drop),
             // The listing has copied the deletion of the object's heads, but not the deletion of its content.
             Ok(false) => self.datacenters.copy(name, Effort::LISTING).await.map(drop),
             Err(StoreError::Damaged { .. }) => Ok(()),

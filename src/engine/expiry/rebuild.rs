@@ -1,0 +1,227 @@
+//! Keeps the rules of the expiry queue in line with the buckets' properties, and queues the objects that existed before
+//! a rule (`docs/internals/expiry-design.md#rules-and-rebuilds`).
+
+use std::future::ready;
+use std::sync::{Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::checks::{PAUSE, report};
+use crate::domain::expiry_rules::{QueueEntry, Rule, Rules, Scope};
+use crate::domain::key::{BucketName, ObjectName};
+use crate::engine::{DeleteMode, Inner};
+use crate::store::StoreFuture;
+use crate::store::expiry_queue::{Check, ExpiryQueue, Gap, PAGE_ENTRIES, RebuildState};
+use crate::support::fault;
+use crate::support::receipt::{Receipt, StoreError};
+
+/// After comparing all properties, the task rests, so that a series of changes does not cause a comparison for each one.
+const SCOPES_PER_REST_MS: u64 = 16;
+const REST_MAX: Duration = Duration::from_secs(1);
+/// A store without a queue is scanned again after this time.
+const RESCAN_PAUSE: Duration = Duration::from_secs(60);
+
+/// How far the queue is complete.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+struct Progress {
+    /// Changes when objects may have arrived without entries.
+    history: u64,
+    /// The gaps that have been taken into account.
+    gaps: Vec<Gap>,
+    /// The rules up to this serial number have their entries.
+    built: u64,
+    position: Option<Position>,
+    /// The place of the search for deleted objects, which follows the rules. It is empty at the beginning.
+    tombstones: Option<Bytes>,
+}
+
+/// The objects of a rule have their entries up to this key. Without a key, they have them for the whole bucket.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct Position {
+    serial: u64,
+    bucket: Bytes,
+    key: Option<Bytes>,
+}
+
+pub(super) async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>, fallback: NoQueue) {
+    let mut task = Task::default();
+    changes.mark_changed();
+    while let Some(inner) = inner.upgrade() {
+        let queue = inner.store.abilities().expiry_queue.unwrap_or(&fallback);
+        let outcome = task.work(&inner, queue, &mut changes).await;
+        let is_idle = outcome.is_ok() && inner.buckets.expiry_rules().latest == 0;
+        report(outcome);
+        drop(inner);
+        sleep(std::mem::take(&mut task.rest)).await;
+        if let Ok(Ok(())) = timeout(if is_idle { Duration::MAX } else { PAUSE }, changes.changed()).await {
+            task.has_current_rules = false;
+        }
+    }
+}
+
+#[derive(Default)]
+struct Task {
+    has_current_rules: bool,
+    /// The rules up to this serial number have their entries, as far as this server knows.
+    built: u64,
+    /// All servers follow the rules up to this serial number.
+    settled: u64,
+    rest: Duration,
+}
+
+impl Task {
+    async fn work(
+        &mut self,
+        inner: &Inner,
+        queue: &dyn ExpiryQueue,
+        changes: &mut watch::Receiver<()>,
+    ) -> Result<(), StoreError> {
+        let Some(mut pacer) = inner.removers.begin_despite_fence().await else { return Ok(()) };
+        let mut next_comparison = Instant::now();
+        loop {
+            self.has_current_rules &= !changes.borrow_and_update().has_changed();
+            if !self.has_current_rules && Instant::now() >= next_comparison {
+                let scopes =
+                    inner.buckets.update_expiry_rules(|props| inner.policy(props), self.built, inner.clock.now());
+                self.rest = Duration::from_millis(scopes.await? as u64 / SCOPES_PER_REST_MS).min(REST_MAX);
+                self.has_current_rules = true;
+                next_comparison = Instant::now() + REST_MAX;
+            }
+            let expired = inner.expired_count();
+            if !self.step(inner, queue).await? {
+                if !self.has_current_rules {
+                    changes.mark_changed();
+                }
+                return Ok(());
+            }
+            let removed = (inner.expired_count() - expired) as usize;
+            inner.removers.rest_despite_fence(&mut pacer, removed, PAGE_ENTRIES.saturating_sub(removed)).await;
+        }
+    }
+
+    /// Queues one page of objects. Returns false if there is nothing to do now.
+    async fn step(&mut self, inner: &Inner, queue: &dyn ExpiryQueue) -> Result<bool, StoreError> {
+        let rules = inner.buckets.expiry_rules();
+        if rules.latest == 0 || !inner.has_reliable_clock() {
+            return Ok(false);
+        }
+        let Some(RebuildState { progress, gaps }) = queue.rebuild_state().await? else { return Ok(false) };
+        let stored: Progress = progress.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default();
+        let settling_time = inner.store.abilities().change_log.map_or(Duration::ZERO, |log| log.settling_time());
+        let settled_at = inner.clock.wall().saturating_sub(settling_time);
+        let Some(mut progress) = stored.resumed(inner.queue_history(), &rules, gaps, settled_at) else {
+            return Ok(false);
+        };
+
+        let unbuilt = rules.all().filter(|rule| rule.serial > progress.built && rule.policy.expiry.is_on());
+        let names = match unbuilt.min_by_key(|rule| rule.serial) {
+            Some(rule) => {
+                if rule.serial > self.settled {
+                    // Until then, a write that follows an older rule may be under way.
+                    sleep(settling_time).await;
+                    self.settled = rules.latest;
+                }
+                progress.next_names(inner, rule, &rules).await?
+            }
+            None if progress.tombstones.is_some() => progress.next_deleted(inner).await?,
+            None => {
+                progress.built = progress.built.max(rules.latest);
+                // Rules that have become unnecessary can be deleted now.
+                self.has_current_rules &= std::mem::replace(&mut self.built, progress.built) == progress.built;
+                Vec::new()
+            }
+        };
+        if progress == stored {
+            return Ok(false);
+        }
+        let mut entries = inner.check_all(names).await;
+        entries.retain(|_| !fault::is_planted("rebuild_omits_expiry_entries"));
+        let encoded = serde_json::to_vec(&progress).map_err(|error| StoreError::failed(error.to_string()))?;
+        queue.save_rebuild(entries, encoded.into()).await.map(|()| true)
+    }
+}
+
+impl Inner {
+    /// A number that changes when objects may have arrived without entries. The queue of a removed datacenter is lost.
+    fn queue_history(&self) -> u64 {
+        let others = self.store.abilities().datacenters.map_or(0, |datacenters| datacenters.status().others.len());
+        self.feed_history() ^ others as u64
+    }
+}
+
+impl Progress {
+    /// Goes back as far as a new history or new gaps require. Returns `None` if a gap has not ended at `now`.
+    fn resumed(&self, history: u64, rules: &Rules, mut gaps: Vec<Gap>, now: Duration) -> Option<Self> {
+        let mut progress = if self.history == history { self.clone() } else { Self { history, ..Self::default() } };
+        gaps.retain(|gap| gap.known < rules.latest);
+        for gap in gaps.iter().filter(|gap| !progress.gaps.contains(gap)) {
+            now.checked_sub(Duration::from_micros(gap.until_us))?;
+            progress.built = progress.built.min(gap.known);
+            progress.position = None;
+        }
+        Some(Self { gaps, ..progress })
+    }
+
+    /// Lists the next objects of a rule, and moves past them.
+    async fn next_names(&mut self, inner: &Inner, rule: &Rule, rules: &Rules) -> Result<Vec<ObjectName>, StoreError> {
+        let Scope { bucket_type, bucket: only } = &rule.scope;
+        let receipt = &mut Receipt::default();
+        let (bucket, after) = match (self.position.take().filter(|it| it.serial == rule.serial), only) {
+            (Some(Position { bucket, key: Some(key), .. }), _) => (Some(bucket), Some(key)),
+            (Some(_), Some(_)) => (None, None),
+            (None, Some(only)) => (Some(only.clone()), None),
+            (last, None) => {
+                let last = last.map(|it| it.bucket);
+                (inner.store.buckets(bucket_type, last.as_ref(), 1, receipt).await?.pop(), None)
+            }
+        };
+        let Some(bucket) = bucket else {
+            self.built = rule.serial;
+            // No listing has deleted objects, and nothing else removes their tombstones.
+            if rule.policy.expiry.ttl.is_some() && inner.options.delete_mode == DeleteMode::Keep {
+                self.tombstones = Some(Bytes::new());
+            }
+            return Ok(Vec::new());
+        };
+        let name = BucketName { bucket_type: bucket_type.clone(), bucket: bucket.clone() };
+        let keys = match rules.of(&name) {
+            Some(own) if own.serial == rule.serial => {
+                inner.store.keys(&name, after.as_ref(), PAGE_ENTRIES, receipt).await?
+            }
+            _ => Vec::new(),
+        };
+        self.position = Some(Position { serial: rule.serial, bucket, key: keys.get(PAGE_ENTRIES - 1).cloned() });
+        Ok(keys.into_iter().map(|key| ObjectName { bucket: name.clone(), key }).collect())
+    }
+
+    async fn next_deleted(&mut self, inner: &Inner) -> Result<Vec<ObjectName>, StoreError> {
+        let (found, next) = inner.store.tombstones(self.tombstones.take().filter(|it| !it.is_empty())).await?;
+        self.tombstones = next;
+        Ok(found.into_iter().map(|(name, _)| name).collect())
+    }
+}
+
+/// Stands in for the queue of a store that has none. It forgets a finished rebuild, so all objects are checked again.
+#[derive(Default)]
+pub(super) struct NoQueue(Mutex<Option<(Instant, Bytes)>>);
+
+impl ExpiryQueue for NoQueue {
+    fn process<'a>(&'a self, _: Duration, _: &'a Check<'a>) -> StoreFuture<'a, bool> {
+        Box::pin(ready(Ok(false)))
+    }
+
+    fn save_rebuild(&self, _: Vec<QueueEntry>, progress: Bytes) -> StoreFuture<'_, ()> {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), progress));
+        Box::pin(ready(Ok(())))
+    }
+
+    fn rebuild_state(&self) -> StoreFuture<'_, Option<RebuildState>> {
+        let saved = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let progress = saved.filter(|(at, _)| at.elapsed() < RESCAN_PAUSE).map(|(_, progress)| progress);
+        Box::pin(ready(Ok(Some(RebuildState { progress, gaps: Vec::new() }))))
+    }
+}
