@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # deadlines.sh [--check] [CASE...] : measures what deadlines cost, by default in all cases. With --check, a missed limit is a failure.
 #   instructions  Updates and fetches of the same maps, without and with expire_at_field. The limit is 10% more. This needs valgrind.
-#   idle          The processor time of an idle server whose maps expire in the far future. The limit is 2% of a core.
+#   idle          The processor time of an idle server whose maps expire in the far future. The limit is 0.2% of a core. With FEED,
+#                 also the delay until the feed reports an expiry beside these maps. Its limit is two seconds.
 #   stream        Disk use while new maps arrive that expire after five seconds. Its peak in the last third of the run may exceed the
 #                 earlier peak by a quarter.
 #   OMBAK         the program (default: the release build)
@@ -22,7 +23,7 @@ work=$(mktemp -d)
 trap 'kill_server; rm -rf "$work"' EXIT
 
 start() {
-    local feed=${FEED:+', "changes_retention_ms": "10s"'}
+    local feed=${FEED:+', "changes_retention_ms": "20s"'}
     rm -rf "$work/data"
     OMBAK_BUCKET_TYPES='{"logins": {"datatype": "map", "expire_at_field": "until_register"'$feed'}}' start_server "$work"
 }
@@ -50,10 +51,25 @@ idle() {
     before=$(cpu_ticks "$SERVER_PID")
     sleep "$seconds"
     awk -v ticks=$(($(cpu_ticks "$SERVER_PID") - before)) -v all=$(($(getconf CLK_TCK) * seconds)) -v maps="$maps" 'BEGIN {
-        printf "idle with %d maps: %.2f%% of a core (limit: 2%%)\n", maps, 100 * ticks / all
-        exit ticks >= 0.02 * all
+        printf "idle with %d maps: %.2f%% of a core (limit: 0.2%%)\n", maps, 100 * ticks / all
+        exit ticks >= 0.002 * all
     }' || missed=1
+    [ -z "${FEED:-}" ] || feed_delay
     stop_server
+}
+
+feed_delay() {
+    local bucket=http://127.0.0.1:$HTTP_PORT/v1/types/logins/buckets/b key deadline token delay_us longest_us=0
+    for key in {1..10}; do
+        deadline=$((EPOCHSECONDS + 2)).$((key % 10))00000
+        curl -fsS "$bucket/keys/$key" -H 'Content-Type: application/json' -d '{"update": {"until_register": "'"$deadline"'"}}'
+        token=$(curl -fsS "$bucket/changes?since=now" | sed -E 's/.*"next":"([^"]*)".*/\1/')
+        curl -fsS "$bucket/changes?since=$token&wait_ms=10000" | grep -q '"expired":true' || missed=1
+        delay_us=$((${EPOCHREALTIME/./} - ${deadline/./}))
+        ((delay_us <= longest_us)) || longest_us=$delay_us
+    done
+    echo "longest delay of 10 expiries in the feed: $((longest_us / 1000)) ms (limit: 2000)"
+    ((longest_us <= 2000000)) || missed=1
 }
 
 stream() {

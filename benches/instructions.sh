@@ -7,10 +7,11 @@
 #           `map-plain` and `map-keyed` are the same updates of maps through `ombak pbc call`, without and with idempotency keys
 #           `map-conditional` is `map-plain` with a condition on the counter
 #           `map+register` and `fetch-map+register` give each map a register with a time. With `+deadline`, expire_at_field names it
+#           `map+ttl` and `put+ttl` give the bucket a TTL. `map-renewing` is `map-plain` with a later deadline in each update
 #   PIPELINE   requests in flight, for the workloads of `ombak bench` (default: 1)
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-[ $# -gt 0 ] || { sed -n 2,10p "$0" >&2; exit 2; }
+[ $# -gt 0 ] || { sed -n 2,11p "$0" >&2; exit 2; }
 # shellcheck source=../tests/support/server.sh
 . "$root/tests/support/server.sh"
 need_program
@@ -25,19 +26,29 @@ trap 'kill_server; rm -rf "$work"' EXIT
 updates() { # WORKLOAD FIRST LAST
     local number key=
     local require=
+    local text=text
     [ "$1" != map-conditional ] || require="require { field { name: 'n' type: COUNTER } at_least: 0 }"
     for number in $(seq "$2" "$3"); do
         [ "$1" != map-keyed ] || printf -v key 'idempotency_key: "%036d"' "$number"
+        [ "$1" != map-renewing ] || text=$((4000000000 + number))
         echo "DtUpdateReq type: 'maps' bucket: 'b' key: '$((number % 1000))' $key $require op { map_op {" \
             "updates { field { name: 'n' type: COUNTER } counter_op { increment: 1 } } updates { field { name: 'f' type: FLAG } flag_op: ENABLE }" \
-            "updates { field { name: 'r' type: REGISTER } register_op: 'text' } updates { field { name: 's' type: SET } set_op { adds: 'm' } } } }"
+            "updates { field { name: 'r' type: REGISTER } register_op: '$text' } updates { field { name: 's' type: SET } set_op { adds: 'm' } } } }"
     done | "$client" pbc call --host "127.0.0.1:$PORT" - >/dev/null
 }
 
-add_times() { # register|deadline
-    local bucket=http://127.0.0.1:$HTTP_PORT/types/maps/buckets/bench key field=
+set_props() { # TYPE BUCKET PROPERTIES
+    curl -fsS -X PUT "http://127.0.0.1:$HTTP_PORT/types/$1/buckets/$2/props" -H 'Content-Type: application/json' -d '{"props": {'"$3"'}}'
+}
+
+add_times() { # register|deadline|ttl
+    local key field=
+    if [ "$1" = ttl ]; then
+        for key in maps default; do set_props "$key" bench '"expire_after_ms": "1d"'; done
+        return
+    fi
     [ "$1" = register ] || field=', "expire_at_field": "expires_register"'
-    curl -fsS -X PUT "$bucket/props" -H 'Content-Type: application/json' -d '{"props": {"allow_mult": true'"$field"'}}'
+    set_props maps bench '"allow_mult": true'"$field"
     "$client" keys maps/bench --host "127.0.0.1:$PORT" | while read -r key; do
         echo "DtUpdateReq type: 'maps' bucket: 'bench' key: '$key' op { map_op {" \
             "updates { field { name: 'expires' type: REGISTER } register_op: '2999-01-01T00:00:00Z' } } }"
@@ -55,6 +66,7 @@ measure() { # DIR WORKLOAD [MEMBERS]
     case $2 in map | set) reads=fetch-$2 ;; esac
     if [[ $2 = map-* ]]; then
         requests=$((500 * seconds))
+        [ "$2" != map-renewing ] || set_props maps b '"expire_at_field": "r_register"'
         updates "$2" 1 2000
         callgrind_control --dump=before "$SERVER_PID" >/dev/null 2>&1
         updates "$2" 2001 $((2000 + requests))
