@@ -202,7 +202,6 @@ impl SharedLog {
 
 impl ChangeLog for SharedLog {
     fn set_feeds(&self, feeds: Arc<Feeds>) {
-        self.expiry_queue.set_rules(&feeds.expiry_rules);
         let mut state = self.state();
         let now = Instant::now();
         state.began = feeds.all().map(|feed| (feed.epoch, *state.began.get(&feed.epoch).unwrap_or(&now))).collect();

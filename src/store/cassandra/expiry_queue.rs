@@ -20,7 +20,7 @@ use super::requests::{Effort, READ_TIME, Requests, Stream};
 use crate::domain::cell::Cell;
 use crate::domain::delta::Delta;
 use crate::domain::dot::Time;
-use crate::domain::expiry_rules::{Policy, QueueEntry, Rules};
+use crate::domain::expiry_rules::{Policy, QueueEntry};
 use crate::domain::key::ObjectName;
 use crate::store::StoreFuture;
 use crate::store::expiry_queue::{Check, ExpiryQueue, Gap, PAGE_ENTRIES, RebuildState};
@@ -45,8 +45,6 @@ pub(super) struct SharedQueue {
 
 #[derive(Default)]
 struct State {
-    /// The serial number of the oldest rule. No needed entry is due before that time.
-    first_serial: u64,
     refreshed_at: Option<Instant>,
     /// This server's place among the running servers, and their number.
     rank: Option<(usize, usize)>,
@@ -92,13 +90,6 @@ impl SharedQueue {
 
     fn read_effort(&self) -> Effort {
         Effort { is_listing: true, ..self.requests().quorum_within(READ_TIME) }
-    }
-
-    pub(super) fn set_rules(&self, rules: &Rules) {
-        let mut state = self.state();
-        if state.first_serial == 0 {
-            state.first_serial = rules.all().map(|rule| rule.serial).min().unwrap_or_default();
-        }
     }
 
     /// The entry that a write needs. `before` is as in [`Policy::entry_for`].
@@ -175,6 +166,14 @@ impl SharedQueue {
         }
         requests.write(&announcement, self.read_effort()).await?;
         let found = requests.rows(rows::read_state(self.id), self.read_effort()).await?;
+        if !found.iter().filter_map(rows::decode_state).any(|(kind, ..)| matches!(kind, Kind::Position)) {
+            // The queue is new. Its first rebuild covers the writes that have ended.
+            let start = |shard| rows::put_time(Kind::Position, shard as u64, earlier(now, self.delay()));
+            requests
+                .write(&rows::state_mutation(self.id, (0..SHARDS).map(start).collect()), self.read_effort())
+                .await?;
+            return Ok(());
+        }
 
         let state = &mut *self.state();
         let mut servers = Vec::new();
@@ -196,10 +195,8 @@ impl SharedQueue {
 
     /// The stored position of a shard, if the shard belongs to this server.
     fn own_position(&self, number: usize) -> Option<u64> {
-        let State { rank, positions_s, first_serial, .. } = *self.state();
-        let first_s = earlier(Time(first_serial), self.delay()).0 / 1_000_000;
-        let position_s = Some(positions_s[number]).filter(|stored_s| *stored_s > 0).unwrap_or(first_s);
-        rank.filter(|(rank, count)| number % count == *rank).map(|_| position_s)
+        let State { rank, positions_s, .. } = *self.state();
+        rank.filter(|(rank, count)| number % count == *rank).map(|_| positions_s[number])
     }
 
     /// Checks the next page of a shard's entries before `horizon_s`. Returns whether more may follow.
