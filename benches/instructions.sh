@@ -44,7 +44,7 @@ set_props() { # TYPE BUCKET PROPERTIES
 add_times() { # register|deadline|ttl
     local key field=
     if [ "$1" = ttl ]; then
-        for key in maps default; do set_props "$key" bench '"expire_after_ms": "1d"'; done
+        for key in maps default; do set_props "$key" bench '"expire_after_ms": 86400000'; done
         return
     fi
     [ "$1" = register ] || field=', "expire_at_field": "expires_register"'

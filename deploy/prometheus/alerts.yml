@@ -70,6 +70,13 @@ groups:
         annotations:
           summary: "The last backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} old."
 
+      - alert: OmbakClockJumped
+        expr: ombak_clock_jump_seconds > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} has jumped by {{ $value | humanizeDuration }}."
+
       - alert: OmbakArchiveBehind
         expr: ombak_archive_lag_seconds > 60 and on (job, instance) ombak_archive_restorable_age_seconds > 60
         labels: {severity: critical}

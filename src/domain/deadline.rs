@@ -36,11 +36,11 @@ pub(crate) fn is_ancient(deadline: Duration) -> bool {
     deadline.as_secs() < *UNIX_SECONDS.start()
 }
 
-/// Parses seconds with an optional fraction.
+/// Parses seconds with an optional fraction. Of too many seconds, the result shows only that they are too many.
 fn number(text: &[u8]) -> Option<Duration> {
     let (mut seconds, mut rest) = (0_u64, text);
     while let [digit @ b'0'..=b'9', after @ ..] = rest {
-        (seconds, rest) = (seconds.saturating_mul(10).saturating_add((digit - b'0').into()), after);
+        (seconds, rest) = (seconds.min(*UNIX_SECONDS.end()) * 10 + u64::from(digit - b'0'), after);
     }
     Some(Duration::new(seconds, fraction_nanos(rest)?))
 }

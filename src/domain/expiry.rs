@@ -138,6 +138,22 @@ impl Expiry {
         self.lifetime_among(before.iter().filter(is_kept).chain(&delta.puts))
     }
 
+    /// The deadline that a request assigns to a map.
+    #[inline]
+    pub(crate) fn assigned_deadline(&self, delta: &Delta) -> Option<Duration> {
+        let key = self.register()?;
+        delta
+            .puts
+            .iter()
+            .rev()
+            .find_map(|cell| match &cell.payload {
+                Payload::Register(register) if cell.dot == delta.dot && cell.key.is_same(key) => Some(&register.value),
+                _ => None,
+            })?
+            .as_ref()
+            .and_then(readable)
+    }
+
     /// Whether a write to an existing object certainly does not make it expire earlier.
     #[inline]
     pub(crate) fn only_renews(&self, delta: &Delta, last_write: Duration) -> bool {

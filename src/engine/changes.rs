@@ -127,7 +127,7 @@ impl Engine {
             }
         };
         let token = token.for_prefix(&prefix).ok_or(FeedError::Gone("the token was issued for a different prefix"))?;
-        let age = self.inner.clock.wall().saturating_sub(Duration::from_millis(token.issued_ms));
+        let age = self.inner.cautious_time().saturating_sub(Duration::from_millis(token.issued_ms));
         let mut feed = ChangeFeed { engine: self.clone(), bucket, prefix, token };
         if age > feed.renew()? {
             Err(FeedError::Gone("the token is older than changes_retention_ms"))

@@ -100,7 +100,7 @@ impl Search {
         work: impl Fn(&Index, &Request, Limits) -> Result<(usize, T), IndexError> + Send + Sync + 'static,
     ) -> Result<T, SearchError> {
         self.index(index).ok_or(SearchError::NoIndex)?;
-        self.shared.engine.check_clock()?;
+        self.shared.engine.check_clock(index)?;
         let mut request = Request::parse(parameters, wall_clock::now())?;
         request.dialect = dialect;
         if request.is_consistent {

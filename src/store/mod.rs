@@ -111,6 +111,8 @@ pub(crate) const SECURITY_RECORD: &[u8] = records::SECURITY.as_bytes();
 
 /// The file in a data directory whose time is that of the last backup.
 pub(crate) const LAST_BACKUP_FILE: &str = "LAST_BACKUP";
+/// The file in a data directory that has a recent jump of the clock.
+pub(crate) const CLOCK_FILE: &str = "CLOCK";
 
 /// The folder of the search indexes in a data directory. No store reads or copies it.
 pub(crate) const SEARCH_DIR: &str = "search";

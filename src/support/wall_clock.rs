@@ -47,6 +47,32 @@ pub(crate) fn unconfirmed_lead() -> Duration {
     if HAS_LEAD.load(Ordering::Relaxed) { observe().lead() } else { Duration::ZERO }
 }
 
+/// The first time after those jumps, if there are any.
+pub(crate) fn unconfirmed_since() -> Option<Duration> {
+    let jumps = HAS_LEAD.load(Ordering::Relaxed).then(observe).filter(|jumps| !jumps.lead().is_zero())?;
+    Some(time_of(jumps.origin_us, jumps.followed_at))
+}
+
+/// The text that [`resume`] needs, while there is a jump that is not confirmed.
+pub(crate) fn unconfirmed_state() -> Option<String> {
+    let jumps = observe();
+    let Jumps { origin_us, trusted_us, followed_at, .. } = *jumps;
+    let is_unconfirmed = jumps.pending.is_some() || !jumps.lead().is_zero();
+    // Rounding hides the jitter of readings.
+    is_unconfirmed.then(|| format!("{} {} {}", origin_us / 1000, trusted_us / 1000, followed_at.as_millis()))
+}
+
+/// Continues where another process on this machine has stopped.
+pub(crate) fn resume(state: &str) -> Option<()> {
+    let numbers: Vec<i64> =
+        state.split(' ').map(|ms| ms.parse::<i64>().ok()?.checked_mul(1000)).collect::<Option<_>>()?;
+    let [origin_us, trusted_us, followed_us] = numbers[..] else { return None };
+    let followed_at = Duration::from_micros(followed_us.try_into().ok()?);
+    *JUMPS.lock().unwrap_or_else(PoisonError::into_inner) = Jumps { origin_us, trusted_us, pending: None, followed_at };
+    drop(observe());
+    Some(())
+}
+
 pub(crate) fn measure() -> Measure {
     Measure::new(&metrics::CLOCK_JUMP, observe().unconfirmed_jump().as_secs())
 }
@@ -58,7 +84,8 @@ pub(crate) fn notice() -> Option<Notice> {
         None if jumps.lead().is_zero() => return None,
         None => "check the time: expired objects and old backups are removed by the new time an hour after the jump",
     };
-    let text = format!("jumped by {}", shown(jumps.unconfirmed_jump()));
+    let is_back = jumps.pending.is_some_and(|pending| pending.origin_us < jumps.trusted_us);
+    let text = format!("jumped {} by {}", if is_back { "back" } else { "forward" }, shown(jumps.unconfirmed_jump()));
     Some(Notice { name: "clock".to_owned(), text, problem: Some(problem.to_owned()) })
 }
 

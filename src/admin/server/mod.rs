@@ -4,6 +4,7 @@
 
 pub(crate) mod archive;
 pub(crate) mod cassandra;
+mod clock_file;
 mod declared_types;
 mod descriptors;
 mod error;

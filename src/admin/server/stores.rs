@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::cassandra::open_cassandra;
+use super::clock_file;
 use super::error::ServerError;
 use super::machine::random;
 use super::options::{map_options, store_options};
@@ -16,6 +17,7 @@ use crate::store::maps::MapStore;
 use crate::store::{Fence, Store, StoreBase};
 use crate::support::fault;
 use crate::support::receipt::Cause;
+use crate::support::telemetry::task::AbortOnDropHandle;
 
 /// An open store.
 pub(super) struct OpenStore {
@@ -26,6 +28,8 @@ pub(super) struct OpenStore {
     pub(super) following: Option<Following>,
     /// It is closed while clients may not write.
     pub(super) fence: Arc<Fence>,
+    /// With Cassandra, the nodes' clocks show a wrong time.
+    _clock_watcher: Option<AbortOnDropHandle<()>>,
 }
 
 enum Kind {
@@ -58,7 +62,8 @@ impl OpenStore {
             ),
             Kind::Cassandra(_) => LineageFile::absent(of_directory.dir()),
         };
-        let mut store = Self { kind, backlog, lineage: Arc::new(lineage), following: None, fence };
+        let _clock_watcher = (serves && matches!(kind, Kind::Embedded(_))).then(|| clock_file::keep(&config.data_dir));
+        let mut store = Self { kind, backlog, lineage: Arc::new(lineage), following: None, fence, _clock_watcher };
         let objects = store.objects();
         let following = objects.records().await.and_then(|stored| Following::find(&stored.records));
         store.following = following
@@ -123,6 +128,7 @@ fn open_embedded(
     idleness: Arc<Idleness>,
     backlog: Option<Arc<Backlog>>,
 ) -> Result<EmbeddedStore, ServerError> {
+    clock_file::load(&config.data_dir);
     let mut options = store_options(config, ActorId(random()? as u64), idleness);
     if fault::is_planted("ack-before-disk") {
         options.durability = Durability::Relaxed(Duration::from_secs(60));

@@ -46,7 +46,7 @@ impl Inner {
     }
 
     /// The time by which objects are removed. It ignores recent jumps of the clock.
-    pub(super) fn cautious_time(&self) -> Duration {
+    pub(in crate::engine) fn cautious_time(&self) -> Duration {
         self.clock.wall().saturating_sub(wall_clock::unconfirmed_lead())
     }
 

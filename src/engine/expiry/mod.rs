@@ -14,8 +14,10 @@ use super::{Engine, EngineError, Inner};
 use crate::domain::delta::Delta;
 use crate::domain::dot::Time;
 use crate::domain::expiry::{self, Expiry};
+use crate::domain::expiry_rules::Rule;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::props::BucketProps;
+use crate::domain::search::IndexRecord;
 use crate::domain::selection::LiveCells;
 use crate::domain::{deadline, object, printable};
 use crate::store::{Demand, ObjectState, Seen};
@@ -62,12 +64,19 @@ impl Engine {
         self.inner.expiry_sweep.write().await
     }
 
-    /// Like [`Inner::check_clock`], for a request that may concern any bucket.
-    pub(crate) fn check_clock(&self) -> Result<(), EngineError> {
+    /// Like [`Inner::check_clock`], for the buckets that a search index may contain.
+    pub(crate) fn check_clock(&self, index: &[u8]) -> Result<(), EngineError> {
         if self.inner.has_reliable_clock() {
             return Ok(());
         }
-        Ok(self.inner.buckets.expiry_rules().all().try_for_each(|rule| self.inner.check_clock(&rule.policy.expiry))?)
+        let catalog = self.inner.buckets.catalog();
+        let Some(IndexRecord { id, .. }) = catalog.indexes.get(index) else { return Ok(()) };
+        let is_indexed = |rule: &&Rule| match rule.scope.bucket_name() {
+            Some(bucket) => catalog.index_of(&bucket) == Some(*id),
+            None => catalog.indexes_type(*id, &rule.scope.bucket_type),
+        };
+        let rules = self.inner.buckets.expiry_rules();
+        Ok(rules.all().filter(is_indexed).try_for_each(|rule| self.inner.check_clock(&rule.policy.expiry))?)
     }
 
     /// Reports a server that ignores deadlines, if any bucket has them.
@@ -183,6 +192,11 @@ impl Inner {
                 removal = Removal::Alive;
                 return Ok(None);
             };
+            // The removal cannot be undone, so a recent jump of the clock must not be its only reason.
+            let is_older = wall_clock::unconfirmed_since().is_some_and(|jump| lifetime.written < jump);
+            if is_older && lifetime.is_alive(self.cautious_time()) {
+                return Err(Cause::WrongClock.error().into());
+            }
             let cutoff = |time: Time| Duration::from_micros(time.0).saturating_sub(margin);
             if known_until.is_some_and(|time| cutoff(time) <= renewable_until) && lifetime.is_alive(cutoff(consulted)) {
                 removal = Removal::Undecided;

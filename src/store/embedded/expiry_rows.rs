@@ -9,9 +9,11 @@ use super::log_entry::LogEntry;
 use super::objects::header::Header;
 use super::objects::read;
 use super::tree::batch::Batch;
+use super::tree::layers::TreeView;
 use super::tree::view::View;
 use super::{metadata, row_key, row_value};
 use crate::domain::delta::Delta;
+use crate::domain::expiry::Expiry;
 use crate::domain::expiry_rules::{Policy, QueueEntry, Rule, Rules};
 use crate::domain::key::ObjectName;
 use crate::support::budget::SMALL_BYTES_MAX;
@@ -60,9 +62,7 @@ pub(super) fn add_entry(
 ) -> Result<(), StoreError> {
     let before = match header {
         None => Some(Default::default()),
-        Some(header) if header.last_write().is_some_and(|written| policy.expiry.only_renews(delta, written)) => {
-            return Ok(());
-        }
+        Some(header) if only_renews(batch.view(), &policy.expiry, header, delta)? => return Ok(()),
         Some(header) if header.values_bytes() > SMALL_BYTES_MAX => None,
         Some(header) => Some(read::values(batch.view(), header, policy.expiry.register())?),
     };
@@ -73,6 +73,16 @@ pub(super) fn add_entry(
         batch.put(key, value);
     }
     Ok(())
+}
+
+/// Recognizes most renewals without computing the object's lifetime.
+fn only_renews(view: &TreeView, expiry: &Expiry, header: &Header, delta: &Delta) -> Result<bool, StoreError> {
+    Ok(match (expiry.register(), expiry.assigned_deadline(delta)) {
+        (Some(key), Some(deadline)) if header.siblings.is_empty() => {
+            expiry.map_deadline(&read::register(view, header, key)?).is_some_and(|before| before <= deadline)
+        }
+        _ => header.last_write().is_some_and(|written| expiry.only_renews(delta, written)),
+    })
 }
 
 pub(super) fn row_of(entry: &QueueEntry) -> (Bytes, Bytes) {

@@ -4,10 +4,10 @@ use std::path::{Component, Path, PathBuf};
 
 use super::directory::{BACKLOG_DIR, LOG_DIR, REPAIRED_DIR, STAGING_DIR, TABLES_DIR};
 use super::{identity, migrate, unsecured};
-use crate::store::{LAST_BACKUP_FILE, SEARCH_DIR};
+use crate::store::{CLOCK_FILE, LAST_BACKUP_FILE, SEARCH_DIR};
 
 /// Each may also have `.new` after it.
-const NAMES: [&str; 14] = [
+const NAMES: [&str; 15] = [
     TABLES_DIR,
     LOG_DIR,
     BACKLOG_DIR,
@@ -15,6 +15,7 @@ const NAMES: [&str; 14] = [
     STAGING_DIR,
     SEARCH_DIR,
     LAST_BACKUP_FILE,
+    CLOCK_FILE,
     migrate::ENGINE_DIR,
     migrate::TRIAL_DIR,
     identity::NAME,

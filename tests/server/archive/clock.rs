@@ -68,11 +68,11 @@ fn expect_state_at(site: &Site, name: &str, moment: &str, writes: u64) {
     assert_eq!(State::of(&restored), State::after(writes));
 }
 
-/// With `is_followed`, the jump lasts until the server uses the new time.
+/// With `is_followed`, the jump lasts until the server uses the new time, and the server is restarted meanwhile.
 fn check_jump(is_followed: bool) {
     let Some(clock) = ShiftedClock::new() else { return };
     let site = Site::in_directory();
-    let (primary, shift) = start(&site, &clock, 0);
+    let (mut primary, mut shift) = start(&site, &clock, 0);
     increment(&primary, SESSION);
     write_until_next_base(&primary);
     make(&primary, 0..2);
@@ -80,11 +80,17 @@ fn check_jump(is_followed: bool) {
     write_until_next_base(&primary);
 
     shift.set_len(YEAR_S).unwrap();
-    let read = || Client::of(&primary).refused("GET", SESSION, "");
-    assert_eq!(read(), "503 unavailable");
-    assert!(status(&primary).contains("clock: jumped by") && primary.metric("ombak_clock_jump_seconds") > 3e7);
+    let read = |server: &Server| Client::of(server).refused("GET", SESSION, "");
+    assert_eq!(read(&primary), "503 unavailable");
+    assert!(status(&primary).contains("clock: jumped forward by") && primary.metric("ombak_clock_jump_seconds") > 3e7);
     if is_followed {
-        wait_until("the server uses the new time", || read() == "404 not_found");
+        wait_until("the server uses the new time", || read(&primary) == "404 not_found");
+        wait_until("the jump is saved", || primary.data_dir.join("CLOCK").exists());
+        primary.kill();
+        (primary, shift) = start(&site, &clock, YEAR_S);
+        wait_until("the restarted server uses the new time", || read(&primary) == "404 not_found");
+        let update = json!({ "update": { "n_counter": 1 } });
+        assert_eq!(Client::of(&primary).refused("POST", SESSION, update), "503 unavailable");
     }
     make(&primary, 2..8);
     (0..3).for_each(|_| write_until_next_base(&primary));

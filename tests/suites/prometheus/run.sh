@@ -11,5 +11,5 @@ need_program
 need_tools prometheus promtool curl openssl unshare mount strace etcd
 
 (cd "$root/deploy/prometheus" && promtool check config prometheus.yml)
-promtool test rules "$here/datacenters.yml"
+promtool test rules "$here/synthetic.yml"
 exec python3 "$here/watch.py" "$OMBAK" "$root/deploy"

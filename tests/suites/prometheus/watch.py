@@ -271,7 +271,7 @@ def scraped_series(prometheus, names, began):
 
 def check_alerts(work, prometheus, began):
     """Has promtool say which alerts fire at the end."""
-    tested_separately = re.findall(r'alertname="(\w+)"', Path(__file__).with_name("datacenters.yml").read_text())
+    tested_separately = re.findall(r'alertname="(\w+)"', Path(__file__).with_name("synthetic.yml").read_text())
     rules = [rule for rule in prometheus.alerts() if rule["name"] not in tested_separately]
     assert {rule["name"] for rule in rules} == {name for name, _ in EXPECTED}, "there is a cause for every alert"
     names = {name for rule in rules for name in re.findall(r"\b(?:up\b|ombak_\w+)", rule["query"])}

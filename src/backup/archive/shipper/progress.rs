@@ -106,7 +106,8 @@ impl Progress {
 
     pub(super) fn note_whole(&mut self, whole: Whole, until: Moment) {
         (self.whole, self.mended_losses) = (Some(whole), whole.losses);
-        (self.restorable, self.has_gap) = (Some(until.max(self.last_shipped)), false);
+        let shipped = if self.last_shipped.is_in_future() { until } else { self.last_shipped };
+        (self.restorable, self.has_gap) = (Some(until.max(shipped)), false);
     }
 
     pub(super) fn note_lack(&mut self, restorable: Option<Moment>) {

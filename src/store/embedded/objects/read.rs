@@ -182,6 +182,16 @@ pub(crate) fn values(view: &TreeView, header: &Header, register: Option<&CellKey
     Ok(LiveCells::new(cells))
 }
 
+/// The cells of one register.
+///
+/// # Errors
+/// When a row cannot be read.
+#[inline]
+pub(crate) fn register(view: &TreeView, header: &Header, key: &CellKey) -> Result<Vec<Cell>, StoreError> {
+    let mut cells = Vec::with_capacity(header.actors.len());
+    cells_at(view, header, key, &mut CellKeys::default(), &mut cells).map(|()| cells)
+}
+
 fn add_presence(header: &Header, cells: &mut Vec<Cell>) {
     for dot in header.presence() {
         cells.push(Cell {

@@ -1,4 +1,4 @@
-# Tests the datacenter alerts with synthetic series, because their real causes need two Cassandra datacenters.
+# Tests alerts with synthetic series, because their real causes need two Cassandra datacenters or a shifted clock.
 rule_files: [../../../deploy/prometheus/alerts.yml]
 evaluation_interval: 30s
 tests:
@@ -14,6 +14,8 @@ tests:
       - {series: 'ombak_cassandra_datacenters_unreachable{instance="slow"}', values: 0x20}
       - {series: 'ombak_cassandra_datacenter_lag_seconds{instance="slow"}', values: 8+20x20}
       - {series: 'ombak_cassandra_datacenter_conflict{instance="single"}', values: 0x19 1}
+      - {series: 'ombak_clock_jump_seconds{instance="healthy"}', values: 0x19 3600}
+      - {series: 'ombak_clock_jump_seconds{instance="jumped"}', values: 0x15 3600x4}
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 10m
@@ -21,3 +23,4 @@ tests:
           - {labels: '{alertname="OmbakDatacenterUnreachable",instance="partitioned"}', value: 1}
           - {labels: '{alertname="OmbakDatacenterBehind",instance="slow"}', value: 1}
           - {labels: '{alertname="OmbakDatacenterConflict",instance="single"}', value: 1}
+          - {labels: '{alertname="OmbakClockJumped",instance="jumped"}', value: 1}
