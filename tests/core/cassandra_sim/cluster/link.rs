@@ -170,11 +170,11 @@ impl ServerLink {
         *self.stopped.lock().unwrap() = Some(Instant::now() + time);
     }
 
-    /// The requests of the server since the last call.
     pub fn set_clock_ahead(&self, ahead: Duration) {
         self.clock_ahead_us.store(ahead.as_micros() as i64, Ordering::Relaxed);
     }
 
+    /// The requests of the server since the last call.
     pub fn take_traffic(&self) -> Traffic {
         std::mem::take(&mut self.traffic.lock().unwrap())
     }
