@@ -22,8 +22,8 @@ seconds=${RUN_SECONDS:-600} maps=${MAPS:-1000000} rate=${RATE:-2000} missed=
 work=$(mktemp -d)
 trap 'kill_server; rm -rf "$work"' EXIT
 
-start() {
-    local feed=${FEED:+', "changes_retention_ms": "20s"'}
+start() { # FEED_RETENTION
+    local feed=${FEED:+', "changes_retention_ms": "'$1'"'}
     rm -rf "$work/data"
     OMBAK_BUCKET_TYPES='{"logins": {"datatype": "map", "expire_at_field": "until_register"'$feed'}}' start_server "$work"
 }
@@ -45,7 +45,8 @@ instructions() {
 
 idle() {
     local before
-    start
+    # With a shorter retention, the server would spend the time on deleting the feed entries of the import.
+    start 1d
     create "$maps" 86400 32
     wait_until_idle "$SERVER_PID" 300
     before=$(cpu_ticks "$SERVER_PID")
@@ -74,7 +75,7 @@ feed_delay() {
 
 stream() {
     local second bytes removed began is_late peaks=(0 0)
-    OMBAK_STORE_MEMORY_BYTES_MAX=${OMBAK_STORE_MEMORY_BYTES_MAX:-256MB} start
+    OMBAK_STORE_MEMORY_BYTES_MAX=${OMBAK_STORE_MEMORY_BYTES_MAX:-256MB} start 20s
     began=$SECONDS
     for ((second = 1; second <= seconds; second++)); do
         create "$rate" 5 1024

@@ -165,8 +165,16 @@ impl Expiry {
             Payload::Register(_) => self.register().is_some_and(|key| cell.key.is_same(key)),
             payload => matches!(payload, Payload::Content(_)),
         };
-        written.is_some_and(|written| written >= last_write)
-            && !(self.has_deadlines() && (!delta.floors.is_empty() || delta.puts.iter().any(may_set_deadline)))
+        let may_remove_deadline = |floor: &Floor| match (&floor.target, self.register()) {
+            (FloorTarget::Element(key), Some(register)) => {
+                matches!(key.element, Element::Sibling(_)) || key.is_same(register)
+            }
+            (FloorTarget::Subtree(path), Some(register)) => register.path.is_within(path),
+            _ => true,
+        };
+        let may_change_deadline =
+            || delta.floors.iter().any(may_remove_deadline) || delta.puts.iter().any(may_set_deadline);
+        written.is_some_and(|written| written >= last_write) && !(self.has_deadlines() && may_change_deadline())
     }
 
     /// The versions of an object expire together, when the last one would.
@@ -320,4 +328,28 @@ pub(crate) fn floors_over(values: &LiveCells) -> Vec<Floor> {
         Floor { target: FloorTarget::Siblings, context: values.siblings().map(|(dot, _)| dot).collect() },
     ];
     floors.into_iter().filter(|floor| !floor.context.is_empty()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::domain::dot::ActorId;
+
+    #[test]
+    fn only_removals_that_cannot_affect_the_deadline_count_as_renewals() {
+        let expiry = Expiry { ttl: None, field: Some(DeadlineField::register(b"until")) };
+        let dot = Dot { actor: ActorId(1), time: Time(5) };
+        let presence = CellKey { path: Path::root(), element: Element::Presence };
+        let renews = |target| {
+            let puts = vec![Cell { key: presence.clone(), dot, payload: Payload::Mark }];
+            let floors = vec![Floor { target, context: [dot].into_iter().collect() }];
+            expiry.only_renews(&Delta { dot, puts, floors }, Duration::ZERO)
+        };
+        let [own, other] = [b"until", b"other"].map(|name| paths::top_level(name, FieldKind::Register));
+        let register = |path: &Path| FloorTarget::Element(CellKey { path: path.clone(), element: Element::Register });
+        assert!(renews(register(&other)) && renews(FloorTarget::Subtree(other)));
+        let sibling = Floor::of_sibling(dot).target;
+        let subtrees = [own.clone(), Path::root()].map(FloorTarget::Subtree);
+        assert!(![register(&own), sibling, FloorTarget::Siblings].into_iter().chain(subtrees).any(renews));
+    }
 }

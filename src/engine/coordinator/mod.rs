@@ -256,11 +256,19 @@ async fn is_late(write: &Write<'_>, receipt: &mut Receipt) -> Result<bool, Engin
 
 /// Adds the cells that [`may_have_expired`] needs.
 fn select_end(write: &Write<'_>, selections: &mut Vec<Selection>) {
-    let values = if ends_by_register(&write.expiry) { Vec::new() } else { Selection::values() };
-    for selection in values.into_iter().chain(write.expiry.register().cloned().map(Selection::Key)) {
+    let insert = |selections: &mut Vec<Selection>, selection: Selection| {
         if let Err(at) = selections.binary_search(&selection) {
             selections.insert(at, selection);
         }
+    };
+    if !ends_by_register(&write.expiry) {
+        Selection::values().into_iter().for_each(|selection| insert(selections, selection));
+    }
+    // A renewal has already selected the register.
+    if let Some(register) = write.expiry.register()
+        && !selections.iter().any(|it| matches!(it, Selection::Key(key) if key.is_same(register)))
+    {
+        insert(selections, Selection::Key(register.clone()));
     }
 }
 
