@@ -7,8 +7,11 @@ use sysinfo::{Pid, ProcessRefreshKind, ProcessesToUpdate, System};
 
 use crate::process::allocator;
 
-/// The interval at which the process looks at its memory. In this time, clients can send about 50 MB of new rows.
+/// The shortest interval at which the process checks its memory, and the size of the rows that clients can send in it.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+const BYTES_PER_INTERVAL: u64 = 50_000_000;
+/// Far below the limit, so many intervals pass between two checks. Checks are most of an idle server's work.
+const INTERVALS_MAX: u64 = 8;
 
 /// Makes the allocator keep freed memory for a minute, because new memory from the system is slower. But while the
 /// process has more than `resident_bytes_max`, freed memory goes back to the system at once.
@@ -18,10 +21,12 @@ pub fn keep_freed(resident_bytes_max: u64) {
     let Some(mut process) = Process::own() else { return };
     let look = move || {
         loop {
-            thread::sleep(LOOK_INTERVAL);
-            if process.resident_bytes() > resident_bytes_max {
+            let room_bytes = resident_bytes_max.checked_sub(process.resident_bytes());
+            if room_bytes.is_none() {
                 allocator::give_back();
             }
+            let intervals = (room_bytes.unwrap_or(0) / BYTES_PER_INTERVAL).clamp(1, INTERVALS_MAX);
+            thread::sleep(LOOK_INTERVAL * intervals as u32);
         }
     };
     if thread::Builder::new().name("memory".to_owned()).spawn(look).is_ok() {
