@@ -8,10 +8,11 @@
 #           `map-conditional` is `map-plain` with a condition on the counter
 #           `map+register` and `fetch-map+register` give each map a register with a time. With `+deadline`, expire_at_field names it
 #           `map+ttl` and `put+ttl` give the bucket a TTL. `map-renewing` is `map-plain` with a later deadline in each update
+#           `batch` and `transaction` are the same two updates of maps through /v1, without and with `atomic`
 #   PIPELINE   requests in flight, for the workloads of `ombak bench` (default: 1)
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-[ $# -gt 0 ] || { sed -n 2,11p "$0" >&2; exit 2; }
+[ $# -gt 0 ] || { sed -n 2,12p "$0" >&2; exit 2; }
 # shellcheck source=../tests/support/server.sh
 . "$root/tests/support/server.sh"
 need_program
@@ -35,6 +36,13 @@ updates() { # WORKLOAD FIRST LAST
             "updates { field { name: 'n' type: COUNTER } counter_op { increment: 1 } } updates { field { name: 'f' type: FLAG } flag_op: ENABLE }" \
             "updates { field { name: 'r' type: REGISTER } register_op: '$text' } updates { field { name: 's' type: SET } set_op { adds: 'm' } } } }"
     done | "$client" pbc call --host "127.0.0.1:$PORT" - >/dev/null
+}
+
+batches() { # WORKLOAD COUNT
+    local atomic=false update='"update": {"n_counter": 1, "r_register": "text"}'
+    [ "$1" = batch ] || atomic=true
+    curl -fsS "http://127.0.0.1:$HTTP_PORT/v1/types/maps/buckets/b/write#[1-$2]" -H 'Content-Type: application/json' \
+        -d '{"atomic": '$atomic', "writes": [{"key": "a", '"$update"'}, {"key": "b", '"$update"'}]}' >/dev/null
 }
 
 set_props() { # TYPE BUCKET PROPERTIES
@@ -64,7 +72,12 @@ measure() { # DIR WORKLOAD [MEMBERS]
     local bench=("$client" bench --host "127.0.0.1:$PORT" --connections 1 --pipeline "${PIPELINE:-1}" --keys "$keys" ${3:+--members "$3"} --warm-up-ms 0 --json)
     # These workloads store their objects first. So an update finds all members there.
     case $2 in map | set) reads=fetch-$2 ;; esac
-    if [[ $2 = map-* ]]; then
+    if [[ $2 = batch || $2 = transaction ]]; then
+        requests=$((250 * seconds))
+        batches "$2" 500
+        callgrind_control --dump=before "$SERVER_PID" >/dev/null 2>&1
+        batches "$2" "$requests"
+    elif [[ $2 = map-* ]]; then
         requests=$((500 * seconds))
         [ "$2" != map-renewing ] || set_props maps b '"expire_at_field": "r_register"'
         updates "$2" 1 2000

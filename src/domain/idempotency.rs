@@ -171,6 +171,8 @@ impl Fingerprint {
                 Predicate::Contains(member) => hash.number(5).bytes(member),
                 Predicate::Lacks(member) => hash.number(6).bytes(member),
                 Predicate::Exists(exists) => hash.number(7).number((*exists).into()),
+                Predicate::RegisterAtLeast(bound) => hash.number(8).bytes(bound),
+                Predicate::RegisterAtMost(bound) => hash.number(9).bytes(bound),
             }
         })
     }

@@ -36,6 +36,7 @@ pub(crate) mod presence;
 pub(crate) mod printable;
 pub mod props;
 pub mod quorum;
+pub(crate) mod refusal;
 pub(crate) mod replacement;
 pub mod replica;
 pub(crate) mod riak_clock;

@@ -81,6 +81,10 @@ pub(crate) enum Unmergeable {
     Discarded,
     #[error("the object expired there, but was renewed here")]
     Renewed,
+    #[error("another write of its transaction cannot be merged")]
+    RestOfTransaction,
+    #[error("the write belongs to a transaction, which Cassandra cannot apply atomically")]
+    NoTransactions,
 }
 
 impl Unmergeable {

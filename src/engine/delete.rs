@@ -1,28 +1,71 @@
 //! Deletes an object.
 
-use super::coordinator::{Change, Coordinator, Ending, Kind, Resolution, Write};
+use super::coordinator::{Change, Coordinator, Ending, Kind, Planned, Resolution, Write};
 use super::objects::count_entries;
 use super::put::WriteOutcome;
+use super::requirements::Requirements;
 use super::{DeleteRequest, Engine, EngineError, Guarantees, ReadOptions, check_hooks, consistent};
+use crate::domain::datatype::condition::Conditions;
 use crate::domain::key::ObjectName;
 use crate::domain::object::{Delete, ObjectError};
+use crate::domain::props::BucketProps;
 use crate::domain::quorum::Quorum;
-use crate::domain::selection::LiveCells;
+use crate::domain::selection::{LiveCells, Selection};
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::operation::Operation;
 use crate::support::telemetry::tally;
 
 impl Engine {
     /// Deletes an object, if the preconditions in `guarantees` hold. If there are conditions, the object must exist.
-    pub(crate) async fn delete_with(
+    pub(crate) fn delete_with(
         &self,
         name: &ObjectName,
-        mut request: DeleteRequest,
+        request: DeleteRequest,
         guarantees: &Guarantees,
+        receipt: &mut Receipt,
+    ) -> impl Future<Output = Result<WriteOutcome, EngineError>> {
+        self.delete_if(name, request, guarantees, Conditions::NONE, receipt)
+    }
+
+    /// The same, if conditions on the object's fields hold too.
+    pub(crate) async fn delete_if(
+        &self,
+        name: &ObjectName,
+        request: DeleteRequest,
+        guarantees: &Guarantees,
+        conditions: &Conditions,
         receipt: &mut Receipt,
     ) -> Result<WriteOutcome, EngineError> {
         let _timer = tally::begin(Operation::Put);
         let (inner, props) = (&self.inner, &*self.plain_props(&name.bucket)?);
+        let Planned { mut write, mut change, key } = self.plan_delete(name, props, request, guarantees, conditions);
+
+        let mut coordinator = Coordinator::default();
+        match coordinator.run(&mut write, &mut change, key, receipt).await? {
+            Ending::Written => {
+                self.notice_tombstones(name, &inner.store.inspect(name, write.demand, receipt).await?.values.cells);
+            }
+            Ending::Unchanged | Ending::Replayed => {}
+            Ending::Unmet(unmet) => return Ok(WriteOutcome::Unmet(*unmet)),
+            // No such key can exist. With a context, Riak tries to store a tombstone and never answers.
+            Ending::Invalid(error)
+                if matches!(*error, EngineError::KeyTooLarge { .. })
+                    && write.context.is_none()
+                    && conditions.is_empty() => {}
+            Ending::Invalid(error) => return Err(*error),
+        }
+        Ok(WriteOutcome::Applied)
+    }
+
+    #[inline(always)]
+    pub(super) fn plan_delete<'a>(
+        &'a self,
+        name: &'a ObjectName,
+        props: &'a BucketProps,
+        mut request: DeleteRequest,
+        guarantees: &'a Guarantees,
+        conditions: &'a Conditions,
+    ) -> Planned<'a, DeleteChange<'a>> {
         let consistency = props.is_consistent().then(|| consistent::delete(&mut request));
         let DeleteRequest { context, rw, mut read, write: mut options } = request;
         let rw = rw.filter(|rw| *rw != Quorum::DEFAULT).unwrap_or(Quorum(props.rw));
@@ -31,23 +74,12 @@ impl Engine {
             read.r = Some(rw);
         }
         options.w = options.w.or(Some(rw));
-        let key = guarantees.keyed(name, None, |hash| hash.bytes(b"delete").optional(&context));
-        let mut write = Write::new(self, Kind::Delete, name, props, context, &options, guarantees);
-        write.demand.is_conditional |= consistency.is_some();
+        let key = guarantees
+            .keyed(name, None, |hash| hash.bytes(b"delete").optional(&context).requirements(conditions, false));
+        let mut write = Write::new(self, Kind::Delete, name, props, context, options, guarantees);
+        write.demand.is_conditional |= consistency.is_some() || !conditions.is_empty();
         write.consistency = consistency;
-
-        let mut coordinator = Coordinator::default();
-        match coordinator.run(&mut write, &mut DeleteChange { read }, key, receipt).await? {
-            Ending::Written => {
-                self.notice_tombstones(name, &inner.store.inspect(name, write.demand, receipt).await?.values.cells);
-            }
-            Ending::Unchanged | Ending::Replayed => {}
-            Ending::Unmet(unmet) => return Ok(WriteOutcome::Unmet(*unmet)),
-            // No such key can exist. With a context, Riak tries to store a tombstone and never answers.
-            Ending::Invalid(error) if matches!(*error, EngineError::KeyTooLarge { .. }) && write.context.is_none() => {}
-            Ending::Invalid(error) => return Err(*error),
-        }
-        Ok(WriteOutcome::Applied)
+        Planned { write, change: DeleteChange { read, requirements: Requirements::new(conditions) }, key }
     }
 
     /// Removes an object. If it does not exist, this is not an error.
@@ -68,13 +100,17 @@ impl Engine {
     }
 }
 
-struct DeleteChange {
+pub(super) struct DeleteChange<'a> {
     /// A delete without a context reads first.
     read: ReadOptions,
+    requirements: Requirements<'a>,
 }
 
-impl Change for DeleteChange {
+impl Change for DeleteChange<'_> {
     fn validate(&mut self, write: &mut Write<'_>) -> Result<(), EngineError> {
+        if !self.conditions().is_empty() {
+            write.engine.check_consistency()?;
+        }
         write.decode_context()?;
         if write.context.is_none() {
             self.read.check(write.props)?;
@@ -86,8 +122,16 @@ impl Change for DeleteChange {
         write.engine.inner.check_lookup(&write.name.bucket, write.name.key.len())
     }
 
+    fn conditions(&self) -> &Conditions {
+        self.requirements.conditions
+    }
+
+    fn selections(&self, _: &Write<'_>) -> Vec<Selection> {
+        self.requirements.selections()
+    }
+
     fn resolve(&mut self, write: &Write<'_>, seen: LiveCells) -> Result<Resolution, EngineError> {
-        if let Some(unmet) = write.unmet(&seen)? {
+        if let Some(unmet) = self.requirements.unmet(write, &seen)? {
             return Ok(Err(unmet));
         }
         let inner = &write.engine.inner;

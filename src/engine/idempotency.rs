@@ -1,7 +1,7 @@
 //! Makes a write with an idempotency key take effect once.
 //!
 //! The key is looked up before the object is read, so a retry succeeds even if its conditions no longer hold. A write
-//! that is refused leaves its key free.
+//! that is refused leaves its key free, unless its refusal is [final](crate::domain::refusal).
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -15,6 +15,7 @@ use crate::domain::idempotency::{Fingerprint, UsedKey};
 use crate::domain::key::ObjectName;
 use crate::domain::props::BucketProps;
 use crate::domain::quorum::Level;
+use crate::domain::refusal::Refusal;
 use crate::store::used_keys::{Attempt, KeyLimits, KeyedWrite, Reserved};
 use crate::store::{Demand, Store};
 use crate::support::receipt::{Cause, Receipt};
@@ -33,6 +34,8 @@ pub(super) enum Once<'a> {
     First { attempt: Box<dyn Attempt + 'a>, _lock: ObjectLock<'a> },
     /// It has taken effect before.
     Repeated,
+    /// It has got a final refusal before.
+    Refused(Refusal),
 }
 
 impl Once<'_> {
@@ -85,7 +88,7 @@ impl Engine {
         let (props, mut receipt) = (self.plain_props(&name.bucket)?, Receipt::default());
         let demand = self.inner.majority_of(&props);
         let mut once = self.inner.reserve_key(keyed, &props, guarantees, demand, &mut receipt).await?;
-        self.inner.use_key(&mut once, &mut receipt).await
+        self.inner.use_key(&mut once, None, &mut receipt).await
     }
 }
 
@@ -115,15 +118,26 @@ impl Inner {
                 Ok(Once::Repeated)
             }
             Reserved::Used(UsedKey::IN_DOUBT) => Err(Cause::KeyInDoubt.error().into()),
-            Reserved::Used(_) => Err(Cause::KeyReused.error().into()),
+            Reserved::Used(stored) => {
+                let refusal = Refusal::decode(stored, write.fingerprint).ok_or_else(|| Cause::KeyReused.error())?;
+                receipt.has_final_refusal = true;
+                Ok(Once::Refused(refusal))
+            }
         }
     }
 
-    /// Uses the key of a request that has succeeded without a write. Its retry must not find something to do.
-    pub(super) async fn use_key(&self, once: &mut Once<'_>, receipt: &mut Receipt) -> Result<(), EngineError> {
+    /// Uses the key of a request that has ended without a write. Its retry must not find something to do.
+    pub(super) async fn use_key(
+        &self,
+        once: &mut Once<'_>,
+        refusal: Option<Refusal>,
+        receipt: &mut Receipt,
+    ) -> Result<(), EngineError> {
         let Some(attempt) = once.attempt() else { return Ok(()) };
         let _entered = self.store.abilities().enter()?;
-        Ok(attempt.commit_alone(receipt).await?)
+        attempt.commit_alone(refusal, receipt).await?;
+        receipt.has_final_refusal = refusal.is_some();
+        Ok(())
     }
 }
 

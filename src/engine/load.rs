@@ -1,6 +1,7 @@
 //! Writes what another store has taken: the cells of a dump, and the writes of an archive. Cells keep their dots. No
 //! limit of the configuration applies, and no fence.
 
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -70,6 +71,28 @@ impl Loader {
     /// it in parts, the floors first.
     pub(crate) async fn merge(&self, name: &ObjectName, delta: &Delta) -> Result<(), StoreError> {
         self.write_or_split(name, &delta.puts, &delta.floors, false).await
+    }
+
+    pub(crate) fn has_transactions(&self) -> bool {
+        self.store.abilities().transactions.is_some()
+    }
+
+    /// Like [`append`](Self::append) for a transaction, or like [`merge`](Self::merge) if it `may_repeat`.
+    pub(crate) async fn append_together(
+        &self,
+        mut deltas: Vec<(ObjectName, Delta)>,
+        key: Option<UsedKey>,
+        may_repeat: bool,
+    ) -> Result<(), StoreError> {
+        let _permit = self.permit(deltas.iter().flat_map(|(_, delta)| &delta.puts).map(Cell::size_bytes).sum()).await;
+        for (_, delta) in deltas.iter_mut().filter(|_| may_repeat) {
+            let cells = delta.puts.drain(..).rev().collect();
+            *delta = Delta::merging(self.clock.draw()?, cells, mem::take(&mut delta.floors));
+        }
+        let names: Vec<_> = deltas.iter().map(|(name, _)| name.clone()).collect();
+        self.store.abilities().transactions()?.commit_together(deltas, key, usize::MAX, &mut Receipt::default())?;
+        names.iter().for_each(|name| self.note_write(name));
+        Ok(())
     }
 
     /// Like [`merge`](Self::merge), for cells that may lack the presence cells of their fields.

@@ -32,6 +32,7 @@ mod options;
 mod parts;
 mod put;
 mod races;
+mod read_view;
 mod reads;
 mod reaper;
 mod removers;
@@ -39,10 +40,12 @@ mod replace;
 mod replace_condition;
 mod replicas;
 mod requests;
+mod requirements;
 mod scan;
 mod search_feed;
 mod start;
 mod stranded;
+mod transaction;
 mod trimmer;
 mod update;
 mod watch;
@@ -59,6 +62,7 @@ use self::removers::Removers;
 use self::watch::watched::Watched;
 use crate::domain::context::{CausalContext, ContextError, ObjectIdentity};
 use crate::domain::delta::Delta;
+use crate::domain::idempotency::UsedKey;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::listed_cells::ListedCells;
 use crate::domain::object;
@@ -78,6 +82,7 @@ pub use self::buckets::{BucketType, Buckets, CreateError, TypeError};
 pub(crate) use self::buckets::{CatalogChange, DeclaredType, SearchSettings};
 pub(crate) use self::buckets::{decode_bucket_record, is_initial_record, record_text};
 pub(crate) use self::changes::{Absence, ChangeFeed, FeedError, Page, Since};
+pub(crate) use self::coordinator::Aborted;
 pub use self::datatypes::{DataTypeBucket, Fetched};
 pub use self::error::EngineError;
 pub use self::expiry::ExpiryOptions;
@@ -94,6 +99,7 @@ pub(crate) use self::objects::{ExpiringView, name_to_write};
 pub use self::objects::{ObjectView, TypedContent, generate_key};
 pub use self::options::{DeleteMode, EngineOptions};
 pub(crate) use self::parts::PageRequest;
+pub(crate) use self::read_view::ReadView;
 pub(crate) use self::reads::next_page;
 pub(crate) use self::replace::{CheckedReplacement, Replaced};
 pub(crate) use self::replace_condition::{ReplaceCondition, Skipped};
@@ -102,6 +108,7 @@ pub use self::requests::{DeleteRequest, PutRequest};
 pub(crate) use self::requests::{Guarantees, UpdateGuarantees};
 pub(crate) use self::scan::Scanned;
 pub(crate) use self::search_feed::SearchFeed;
+pub(crate) use self::transaction::{Action, TRANSACTION_OBJECTS_MAX, WriteRequest};
 pub use self::update::Update;
 pub(crate) use self::update::{UpdateOutcome, UpdatedObject};
 pub(crate) use self::watch::state::State;
@@ -327,6 +334,19 @@ impl Inner {
             receipt.note_applied();
         }
         outcome
+    }
+
+    /// Commits a transaction. The caller holds a permit for its objects, and the lock of its key.
+    fn commit_together(
+        &self,
+        deltas: Vec<(ObjectName, Delta)>,
+        key: Option<UsedKey>,
+        rows_bytes_max: usize,
+        receipt: &mut Receipt,
+    ) -> Result<(), StoreError> {
+        let abilities = self.store.abilities();
+        let _entered = abilities.enter()?;
+        abilities.transactions()?.commit_together(deltas, key, rows_bytes_max, receipt)
     }
 
     /// Makes a write wait for the disk if its bucket or its request says so. The caller keeps the result until it has

@@ -13,6 +13,8 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::error::EngineError;
+use crate::domain::key::ObjectName;
+use crate::support::sorting::DynSort;
 use crate::support::telemetry::tally;
 
 /// The number of lists. With more of them, threads rarely wait for each other. With fewer, all lists stay in the
@@ -59,8 +61,37 @@ impl ObjectLocks {
     ///
     /// # Errors
     /// [`EngineError::Timeout`] when that takes longer than `patience`.
-    pub(super) async fn lock(&self, name: &impl Hash, patience: Duration) -> Result<ObjectLock<'_>, EngineError> {
-        let object = self.hasher.hash_one(name);
+    pub(super) fn lock(
+        &self,
+        name: &impl Hash,
+        patience: Duration,
+    ) -> impl Future<Output = Result<ObjectLock<'_>, EngineError>> {
+        self.lock_hash(self.hasher.hash_one(name), patience)
+    }
+
+    /// Waits for the locks of several objects. All callers take them in the same order, so they cannot deadlock.
+    ///
+    /// # Errors
+    /// [`EngineError::Timeout`] when that takes longer than `patience` in total.
+    pub(super) fn lock_all<'a, N: Iterator<Item = &'a ObjectName>>(
+        &self,
+        names: N,
+        patience: Duration,
+    ) -> impl Future<Output = Result<Vec<ObjectLock<'_>>, EngineError>> + use<'_, N> {
+        let mut objects: Vec<_> = names.map(|name| self.hasher.hash_one(name)).collect();
+        objects.dyn_sort();
+        objects.dedup();
+        async move {
+            let began = Instant::now();
+            let mut locks = Vec::with_capacity(objects.len());
+            for object in objects {
+                locks.push(self.lock_hash(object, patience.saturating_sub(began.elapsed())).await?);
+            }
+            Ok(locks)
+        }
+    }
+
+    async fn lock_hash(&self, object: u64, patience: Duration) -> Result<ObjectLock<'_>, EngineError> {
         if let Some(turn) = self.take(object) {
             let began = Instant::now();
             let mut waiting = Waiting { locks: self, object, turn };
@@ -134,7 +165,6 @@ mod tests {
 
     use super::*;
     use crate::domain::key::BucketName;
-    use crate::domain::key::ObjectName;
 
     const PATIENCE: Duration = Duration::from_secs(60);
 

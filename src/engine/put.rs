@@ -4,7 +4,7 @@ use std::mem;
 
 use bytes::Bytes;
 
-use super::coordinator::{Change, Coordinator, Ending, Kind, Resolution, Size, Write};
+use super::coordinator::{Change, Coordinator, Ending, Kind, Planned, Resolution, Size, Write};
 use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
 use super::objects::count_entries;
 use super::{
@@ -50,25 +50,16 @@ impl Engine {
     pub(crate) async fn put_with(
         &self,
         name: &ObjectName,
-        mut request: PutRequest,
+        request: PutRequest,
         guarantees: &Guarantees,
         sink: Option<&mut (dyn ValueSink + Send)>,
         receipt: &mut Receipt,
     ) -> Result<WriteOutcome, EngineError> {
         let _timer = tally::begin(Operation::Put);
         let (inner, props) = (&self.inner, &*self.plain_props(&name.bucket)?);
-        if props.is_consistent() {
-            consistent::put(&mut request);
-        }
-        let PutRequest { content, indexes, context, condition, options, return_view } = request;
-        let key = guarantees.keyed(name, None, |hash| hash.put(&content, &indexes).optional(&context));
-        let replaces_all = guarantees.infers_context && context.is_none() && guarantees.preconditions.name_a_state();
-        let condition = if replaces_all { PutCondition::default() } else { condition };
-        let is_tombstone = content.deleted;
-        let mut put = PutChange { content, indexes, condition, replaces_all, metadata: MetadataSize::default() };
-        let mut write = Write::new(self, Kind::Put, name, props, context, &options, guarantees);
-        write.demand.is_conditional |= condition != PutCondition::default();
-        write.consistency = props.is_consistent().then_some(condition);
+        let return_view = request.return_view;
+        let is_tombstone = request.content.deleted;
+        let Planned { mut write, change: mut put, key } = self.plan_put(name, props, request, guarantees);
 
         let mut coordinator = Coordinator::default();
         match coordinator.run(&mut write, &mut put, key, receipt).await? {
@@ -95,6 +86,28 @@ impl Engine {
             self.notice_tombstones(name, &inner.store.inspect(name, write.demand, receipt).await?.values.cells);
         }
         Ok(WriteOutcome::Applied)
+    }
+
+    #[inline(always)]
+    pub(super) fn plan_put<'a>(
+        &'a self,
+        name: &'a ObjectName,
+        props: &'a BucketProps,
+        mut request: PutRequest,
+        guarantees: &'a Guarantees,
+    ) -> Planned<'a, PutChange> {
+        if props.is_consistent() {
+            consistent::put(&mut request);
+        }
+        let PutRequest { content, indexes, context, condition, options, .. } = request;
+        let key = guarantees.keyed(name, None, |hash| hash.put(&content, &indexes).optional(&context));
+        let replaces_all = guarantees.infers_context && context.is_none() && guarantees.preconditions.name_a_state();
+        let condition = if replaces_all { PutCondition::default() } else { condition };
+        let change = PutChange { content, indexes, condition, replaces_all, metadata: MetadataSize::default() };
+        let mut write = Write::new(self, Kind::Put, name, props, context, options, guarantees);
+        write.demand.is_conditional |= condition != PutCondition::default();
+        write.consistency = props.is_consistent().then_some(condition);
+        Planned { write, change, key }
     }
 
     /// Stores a value. If the request asks for it, returns the object afterwards, and the sink gets the value of data
@@ -163,7 +176,7 @@ impl Engine {
     }
 }
 
-struct PutChange {
+pub(super) struct PutChange {
     content: Content,
     /// The index entries as the client sent them. Validation moves them into the content.
     indexes: Vec<(Bytes, Option<Bytes>)>,
@@ -204,7 +217,7 @@ impl Change for PutChange {
             check_read(write)?;
         }
         let indexes = mem::take(&mut self.indexes);
-        write.engine.check_put(write.name, write.props, &mut self.content, indexes, *write.options)?;
+        write.engine.check_put(write.name, write.props, &mut self.content, indexes, write.options)?;
         if !self.content.user_metadata.is_empty() {
             super::expiry::note_deadline(&write.name.bucket, write.expiry.check_content(&self.content)?);
         }
@@ -212,10 +225,21 @@ impl Change for PutChange {
         write.decode_context()
     }
 
+    fn validate_early(&self, Write { engine, props, .. }: &Write<'_>) -> Result<(), EngineError> {
+        let size_bytes = object_size::object_bytes([&self.content].into_iter(), props.dvv_enabled);
+        Ok(engine.inner.options.object_limits.check(1, size_bytes, props)?)
+    }
+
     fn size(&self) -> Size {
         let MetadataSize { elements, names_bytes } = self.metadata;
         let is_large = self.content.value.len().max(names_bytes) > LARGE_BYTES_MIN || elements > LARGE_ELEMENTS_MIN;
-        Size { content_bytes: object_size::content_bytes(&self.content), names_bytes, is_large }
+        Size {
+            elements,
+            has_edit: false,
+            content_bytes: object_size::content_bytes(&self.content),
+            names_bytes,
+            is_large,
+        }
     }
 
     fn resolve(&mut self, write: &Write<'_>, seen: LiveCells) -> Result<Resolution, EngineError> {

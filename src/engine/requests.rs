@@ -21,6 +21,8 @@ pub(crate) struct Guarantees {
     pub(crate) if_context: Option<Bytes>,
     pub(crate) sync_on_write: Option<SyncOnWrite>,
     pub(crate) idempotency_key: Option<IdempotencyKey>,
+    /// Whether a refusal that depends on the stored data uses the idempotency key, so that retries get it too.
+    pub(crate) is_final: bool,
     /// Whether the write is known to be a retry. Its key is then looked up in every datacenter.
     pub(crate) is_retry: bool,
     /// Whether an update may remove what is not there. Its removals then create neither the object nor any field.

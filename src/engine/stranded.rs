@@ -6,6 +6,7 @@ use bytes::{Buf, Bytes};
 use tokio::time::sleep;
 
 use super::import::ledger::Topic;
+use super::object_locks::ObjectLock;
 use super::{Engine, EngineError};
 use crate::domain::cell::{Cell, Path};
 use crate::domain::delta::Delta;
@@ -15,7 +16,7 @@ use crate::domain::idempotency::UsedKey;
 use crate::domain::key::{LEDGER_TYPE, ObjectName};
 use crate::domain::selection::{LiveCells, Selection};
 use crate::domain::stranded::{KeyUse, Outcome, StrandedWrite, Unmergeable};
-use crate::store::used_keys::{Attempt, KeyedWrite, Reserved};
+use crate::store::used_keys::{Attempt, KeyLimits, KeyedWrite, Reserved};
 use crate::support::fault;
 use crate::support::receipt::{Receipt, StoreError};
 
@@ -49,10 +50,8 @@ impl Engine {
         let bucket_type = &recorded.as_ref().unwrap_or(name).bucket.bucket_type;
         let progress = Topic::MergedUntil { history: write.history, bucket_type };
         let skipped = Topic::Skipped { history: write.history, position: write.position };
-        if write.position <= self.merged_until(progress).await? {
-            let Some((_, reason)) = self.ledger_entry(skipped).await? else { return Ok(Outcome::Present) };
-            let unknown = |_| EngineError::LaterRelease { what: "merge records" };
-            return serde_json::from_slice(&reason).map(Outcome::Skipped).map_err(unknown);
+        if let Some(outcome) = self.earlier_outcome(bucket_type, write).await? {
+            return Ok(outcome);
         }
         let lead = Duration::from_micros(write.delta.dot.time.0).saturating_sub(self.inner.clock.wall());
         if self.is_shared() && !is_dry_run && !lead.is_zero() {
@@ -77,7 +76,86 @@ impl Engine {
         Ok(outcome)
     }
 
-    /// Adds the idempotency keys of stranded requests that changed nothing.
+    /// The outcome of a write that an earlier merge has passed.
+    async fn earlier_outcome(
+        &self,
+        bucket_type: &Bytes,
+        write: &StrandedWrite,
+    ) -> Result<Option<Outcome>, EngineError> {
+        let StrandedWrite { history, position, .. } = *write;
+        if position > self.merged_until(Topic::MergedUntil { history, bucket_type }).await? {
+            return Ok(None);
+        }
+        let Some((_, reason)) = self.ledger_entry(Topic::Skipped { history, position }).await? else {
+            return Ok(Some(Outcome::Present));
+        };
+        let unknown = |_| EngineError::LaterRelease { what: "merge records" };
+        Ok(Some(Outcome::Skipped(serde_json::from_slice(&reason).map_err(unknown)?)))
+    }
+
+    /// Merges all writes of a transaction or none, and returns the outcome of each. They have the same key. The caller
+    /// then passes each to [`merge_stranded`](Self::merge_stranded), as skipped or with a used key, for the ledger.
+    pub(crate) async fn merge_transaction(
+        &self,
+        writes: &[(ObjectName, StrandedWrite)],
+        logged: KeyUse,
+        is_dry_run: bool,
+        receipt: &mut Receipt,
+    ) -> Result<Vec<Outcome>, EngineError> {
+        let inner = &self.inner;
+        let skip_rest = |outcomes: Vec<Outcome>| {
+            let is_skipped = |outcome: &Outcome| matches!(outcome, Outcome::Skipped(_));
+            let rest = outcomes.iter().any(is_skipped).then_some(Outcome::Skipped(Unmergeable::RestOfTransaction));
+            outcomes.into_iter().map(|it| rest.filter(|_| !is_skipped(&it)).unwrap_or(it)).collect::<Vec<_>>()
+        };
+        for (name, write) in writes {
+            if let Some(outcome) = self.earlier_outcome(&name.bucket.bucket_type, write).await? {
+                let rest = Outcome::Skipped(Unmergeable::RestOfTransaction);
+                return Ok(vec![if outcome == Outcome::Present { outcome } else { rest }; writes.len()]);
+            }
+        }
+        let excluded = writes.iter().map(|(_, write)| write.exclusion.map_or(Outcome::Merged, Outcome::Skipped));
+        let excluded = skip_rest(excluded.collect());
+        let merges: Vec<_> =
+            writes.iter().map(|(name, write)| WriteMerge { engine: self, name, write, logged, is_dry_run }).collect();
+        let Some(first) = merges.first().filter(|_| excluded.contains(&Outcome::Merged)) else { return Ok(excluded) };
+
+        let (key_use, reservation) = first.reserve(receipt).await?;
+        let names: Vec<_> = writes.iter().map(|(name, _)| name).collect();
+        let size_bytes = writes.iter().flat_map(|(_, write)| &write.delta.puts).map(Cell::size_bytes).sum();
+        let _permit = inner.joint_permit(&names, size_bytes, inner.options.request_timeout_default).await?;
+        let mut outcomes = Vec::new();
+        let mut deltas = Vec::new();
+        for merge in &merges {
+            let offsets = merge.offsets(receipt).await?;
+            let resolve = |seen: LiveCells| {
+                let (outcome, delta) = merge.resolve(Ok(key_use), &seen, &offsets)?;
+                outcomes.push(outcome);
+                deltas.extend(delta.map(|delta| (merge.name.clone(), delta)));
+                Ok(None)
+            };
+            inner
+                .update(merge.name, merge.write.plan(), inner.majority_in(&merge.name.bucket), receipt, resolve)
+                .await?;
+        }
+        let outcomes = skip_rest(outcomes);
+        if outcomes.contains(&Outcome::Merged) && self.check_transactions().is_err() {
+            return Ok(vec![Outcome::Skipped(Unmergeable::NoTransactions); writes.len()]);
+        }
+        let is_skipped = matches!(outcomes[..], [Outcome::Skipped(_), ..]);
+        if !is_dry_run && !is_skipped && self.check_transactions().is_ok() {
+            let key = reservation.as_ref().map(|_| UsedKey { time: inner.clock.now(), ..first.write.key });
+            inner.commit_together(deltas, key, usize::MAX, receipt)?;
+            for name in names {
+                inner.watched.note_write(name);
+                let state = inner.store.inspect(name, inner.majority_in(&name.bucket), receipt).await?;
+                self.notice_tombstones(name, &state.values.cells);
+            }
+        }
+        Ok(outcomes)
+    }
+
+    /// Adds the idempotency keys of stranded requests that changed nothing, unless this store has used them.
     pub(crate) async fn merge_stranded_keys(
         &self,
         history: u64,
@@ -89,8 +167,19 @@ impl Engine {
         if position > self.merged_until(progress).await? {
             let abilities = self.inner.store.abilities();
             let _entered = abilities.enter()?;
-            let kept: Vec<_> = keys.iter().copied().filter(|key| self.is_key_kept(key)).collect();
-            abilities.used_keys()?.load(&kept).await?;
+            let name = &progress.name();
+            let demand = self.inner.ledger_demand();
+            for key in keys.iter().filter(|key| self.is_key_kept(key)) {
+                // A stranded refusal must not replace the success of its retry.
+                let _lock = self.inner.locks.lock(&key.id, demand.timeout).await?;
+                let keyed = KeyedWrite { name, id: key.id, fingerprint: key.fingerprint };
+                let limits = KeyLimits { keys_max: usize::MAX, ..self.inner.key_limits };
+                if let Reserved::Free(mut attempt) =
+                    abilities.used_keys()?.reserve(keyed, limits, demand, receipt).await?
+                {
+                    attempt.commit_alone(None, receipt).await?;
+                }
+            }
             self.save_progress(progress, position, receipt).await?;
         }
         Ok(())
@@ -124,12 +213,20 @@ struct WriteMerge<'a> {
     is_dry_run: bool,
 }
 
-impl WriteMerge<'_> {
-    /// Reserves the write's key, so that the merge and a client's retry exclude each other, and then writes.
+/// A free key, and its lock.
+type Reservation<'a> = (Box<dyn Attempt + 'a>, ObjectLock<'a>);
+
+impl<'a> WriteMerge<'a> {
     async fn run(&self, receipt: &mut Receipt) -> Result<Outcome, EngineError> {
         if let Some(reason) = self.write.exclusion {
             return self.write(Err(reason), None, receipt).await;
         }
+        let (key_use, mut reservation) = self.reserve(receipt).await?;
+        self.write(Ok(key_use), reservation.as_mut().map(|(attempt, _)| &mut **attempt as _), receipt).await
+    }
+
+    /// Reserves the write's key, so that the merge and a client's retry exclude each other.
+    async fn reserve(&self, receipt: &mut Receipt) -> Result<(KeyUse, Option<Reservation<'a>>), EngineError> {
         let (inner, key, logged) = (&self.engine.inner, self.write.key, self.logged);
         let (abilities, demand) = (inner.store.abilities(), inner.majority_in(&self.name.bucket));
         let keys = abilities.used_keys()?;
@@ -137,19 +234,52 @@ impl WriteMerge<'_> {
         let stores_key =
             key.is_from_client() || (!self.engine.is_shared() && keys.count() < inner.key_limits.keys_max / 2);
         if !stores_key || matches!(logged, KeyUse::Used(_)) {
-            return self.write(Ok(logged), None, receipt).await;
+            return Ok((logged, None));
         }
-        let _lock = inner.locks.lock(&key.id, demand.timeout).await?;
+        let lock = inner.locks.lock(&key.id, demand.timeout).await?;
         let keyed = KeyedWrite { name: self.name, id: key.id, fingerprint: key.fingerprint };
-        let reserved = keys.reserve(keyed, inner.key_limits, demand, receipt).await?;
-        match reserved {
-            Reserved::Used(fingerprint) => self.write(Ok(KeyUse::Used(fingerprint)), None, receipt).await,
-            Reserved::Free(mut attempt) => {
+        Ok(match keys.reserve(keyed, inner.key_limits, demand, receipt).await? {
+            Reserved::Used(fingerprint) => (KeyUse::Used(fingerprint), None),
+            Reserved::Free(attempt) => {
                 // A retry is later than its original, so its key cannot have expired first.
                 let key_use = if self.engine.is_key_kept(&key) { KeyUse::Unused } else { logged };
-                self.write(Ok(key_use), Some(&mut *attempt), receipt).await
+                (key_use, Some((attempt, lock)))
             }
+        })
+    }
+
+    async fn offsets(&self, receipt: &mut Receipt) -> Result<LiveCells, EngineError> {
+        if !self.write.may_use_offsets() {
+            return Ok(LiveCells::default());
         }
+        let inner = &self.engine.inner;
+        let everything = [Selection::Subtree(Path::root())];
+        Ok(inner
+            .store
+            .read(&Topic::Offsets(self.name).name(), &everything, inner.ledger_demand(), receipt)
+            .await?
+            .cells)
+    }
+
+    /// Decides the outcome of the write, and computes the change to its object.
+    fn resolve(
+        &self,
+        key_use: Result<KeyUse, Unmergeable>,
+        seen: &LiveCells,
+        offsets: &LiveCells,
+    ) -> Result<(Outcome, Option<Delta>), EngineError> {
+        let Self { engine, name, write, logged, is_dry_run } = *self;
+        let inner = &engine.inner;
+        let may_have_expired = logged == KeyUse::Unknown && inner.expiry_in(&name.bucket).is_on();
+        let (dot, retention) = (inner.clock.draw()?, inner.key_limits.retention);
+        let mut outcome = key_use.map_or_else(Outcome::Skipped, |it| write.outcome(seen, it, dot.actor, retention));
+        if !matches!(outcome, Outcome::Skipped(_)) && write.expires_renewed(seen) {
+            outcome = Outcome::Skipped(Unmergeable::Renewed);
+        } else if outcome == Outcome::Merged && may_have_expired && write.updates_unknown_object(seen) {
+            outcome = Outcome::Skipped(Unmergeable::Expired);
+        }
+        let props = inner.buckets.props(&name.bucket);
+        Ok((outcome, if is_dry_run { None } else { write.resolve(outcome, (seen, offsets), props.as_deref(), dot) }))
     }
 
     /// Changes the object, and then its offsets. `key_use` is an error if the write is already known to be unmergeable.
@@ -159,38 +289,22 @@ impl WriteMerge<'_> {
         attempt: Option<&mut (dyn Attempt + '_)>,
         receipt: &mut Receipt,
     ) -> Result<Outcome, EngineError> {
-        let Self { engine, name, write, logged, is_dry_run } = *self;
+        let Self { engine, name, write, is_dry_run, .. } = *self;
         let (inner, offsets_name) = (&engine.inner, Topic::Offsets(name).name());
-        let (props, demand) = (inner.buckets.props(&name.bucket), inner.majority_in(&name.bucket));
+        let demand = inner.majority_in(&name.bucket);
         // This permit does not remove an expired object, because a later stranded write may have renewed it in time.
         let size_bytes = write.delta.puts.iter().map(Cell::size_bytes).sum();
         let _permit = inner.bare_permit(name, size_bytes, demand).await?;
-        let offsets = match write.may_use_offsets() {
-            true => {
-                inner
-                    .store
-                    .read(&offsets_name, &[Selection::Subtree(Path::root())], inner.ledger_demand(), receipt)
-                    .await?
-                    .cells
-            }
-            false => LiveCells::default(),
-        };
+        let offsets = self.offsets(receipt).await?;
 
-        let may_have_expired = logged == KeyUse::Unknown && inner.expiry_in(&name.bucket).is_on();
         let (mut outcome, mut next_offsets) = (Outcome::Present, (Vec::new(), Vec::new()));
         let resolve = |seen: LiveCells| {
-            let (dot, retention) = (inner.clock.draw()?, inner.key_limits.retention);
-            outcome = key_use.map_or_else(Outcome::Skipped, |it| write.outcome(&seen, it, dot.actor, retention));
-            if !matches!(outcome, Outcome::Skipped(_)) && write.expires_renewed(&seen) {
-                outcome = Outcome::Skipped(Unmergeable::Renewed);
-            } else if outcome == Outcome::Merged && may_have_expired && write.updates_unknown_object(&seen) {
-                outcome = Outcome::Skipped(Unmergeable::Expired);
+            let delta;
+            (outcome, delta) = self.resolve(key_use, &seen, &offsets)?;
+            if !is_dry_run {
+                next_offsets = write.next_offsets(outcome, &seen, &offsets);
             }
-            if is_dry_run {
-                return Ok(None);
-            }
-            next_offsets = write.next_offsets(outcome, &seen, &offsets);
-            Ok(write.resolve(outcome, (&seen, &offsets), props.as_deref(), dot))
+            Ok(delta)
         };
         if inner.update_once(name, write.plan(), demand, attempt, receipt, resolve).await? {
             engine.notice_tombstones(name, &inner.store.inspect(name, demand, receipt).await?.values.cells);

@@ -1,29 +1,32 @@
 //! Applies an update to a counter, set, map or HyperLogLog.
 
 use std::mem;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
-use super::coordinator::{Change, Coordinator, Ending, Kind, Resolution, Size, Write};
+use super::coordinator::{Change, Coordinator, Ending, Kind, Planned, Resolution, Size, Write};
 use super::datatypes::DataTypeBucket;
 use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
 use super::reads::send_value;
 use super::{Engine, EngineError, UpdateGuarantees, WriteOptions, check_hooks};
-use crate::domain::cell::{CellKey, Element, Path};
+use crate::domain::cell::Path;
 use crate::domain::context::CausalContext;
+use crate::domain::datatype::condition::Conditions;
 use crate::domain::datatype::dotted::{self, DottedField, Exempt};
 use crate::domain::datatype::update::{Request, resolve_with};
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
-use crate::domain::datatype::{DataType, Operation, overwrite};
+use crate::domain::datatype::{DataType, ELEMENT_BYTES, Operation, overwrite};
 use crate::domain::delta::Delta;
 use crate::domain::expiry::Expiry;
 use crate::domain::key::ObjectName;
 use crate::domain::precondition::Unmet;
+use crate::domain::props::BucketProps;
 use crate::domain::selection::{LiveCells, Selection};
-use crate::store::OpenObject;
+use crate::store::{Demand, OpenObject};
 use crate::support::budget::Allowance;
-use crate::support::receipt::{Cause, Receipt};
+use crate::support::receipt::{Cause, Receipt, StoreError};
 use crate::support::telemetry::operation::Operation as Timed;
 use crate::support::telemetry::tally;
 
@@ -71,21 +74,15 @@ impl Engine {
         &self,
         name: &ObjectName,
         bucket: &DataTypeBucket,
-        Update { operation, context, options }: Update,
+        update: Update,
         guarantees: &UpdateGuarantees,
         sink: Option<&mut (dyn ValueSink + Send)>,
         receipt: &mut Receipt,
     ) -> Result<UpdateOutcome, EngineError> {
-        let data_type = bucket.check_accepts(&operation)?;
+        let data_type = bucket.check_accepts(&update.operation)?;
         let _timer = tally::begin(timed_update(data_type));
-        // Only data types with removes use a context.
-        let context = context.filter(|bytes| data_type.has_context() && !bytes.is_empty());
-        let key = guarantees.write.keyed(name, Some(guarantees), |hash| hash.update(&operation).optional(&context));
-        let mut update =
-            UpdateChange { operation, guarantees, elements: 0, names_bytes: 0, dotted: Vec::new(), edit_memory: None };
-        let kind = if guarantees.replaces_value { Kind::Replace } else { Kind::Update };
-        let mut write = Write::new(self, kind, name, &bucket.props, context, &options, &guarantees.write);
-        write.demand.is_conditional |= update.is_exclusive();
+        let Planned { mut write, change: mut update, key } =
+            self.plan_update(name, (&bucket.props, data_type), update, guarantees);
 
         let mut coordinator = Coordinator::default();
         match coordinator.run(&mut write, &mut update, key, receipt).await? {
@@ -109,6 +106,25 @@ impl Engine {
             return Ok(UpdateOutcome::AppliedAndOpened(UpdatedObject(Box::new((object, write.expiry)))));
         };
         send_value(data_type, object.pages, sink, &mut receipt.memory).await.map(UpdateOutcome::AppliedAndRead)
+    }
+
+    #[inline(always)]
+    pub(super) fn plan_update<'a>(
+        &'a self,
+        name: &'a ObjectName,
+        (props, data_type): (&'a BucketProps, DataType),
+        Update { operation, context, options }: Update,
+        guarantees: &'a UpdateGuarantees,
+    ) -> Planned<'a, UpdateChange<'a>> {
+        // Only data types with removes use a context.
+        let context = context.filter(|bytes| data_type.has_context() && !bytes.is_empty());
+        let key = guarantees.write.keyed(name, Some(guarantees), |hash| hash.update(&operation).optional(&context));
+        let change =
+            UpdateChange { operation, guarantees, elements: 0, names_bytes: 0, dotted: Vec::new(), edit_memory: None };
+        let kind = if guarantees.replaces_value { Kind::Replace } else { Kind::Update };
+        let mut write = Write::new(self, kind, name, props, context, options, &guarantees.write);
+        write.demand.is_conditional |= change.is_exclusive();
+        Planned { write, change, key }
     }
 
     /// Applies an update atomically. If there is a sink, it receives the resulting value, and the causal context of that
@@ -147,7 +163,7 @@ async fn answer_retry(
     send_value(data_type, object.pages, sink, &mut receipt.memory).await.map(UpdateOutcome::AppliedAndRead)
 }
 
-struct UpdateChange<'a> {
+pub(super) struct UpdateChange<'a> {
     operation: Operation,
     guarantees: &'a UpdateGuarantees,
     /// The number of members and fields in the operation.
@@ -185,13 +201,37 @@ impl Change for UpdateChange<'_> {
         Ok(())
     }
 
+    fn validate_early(&self, write: &Write<'_>) -> Result<(), EngineError> {
+        // A replacement stores only what it changes, and a HyperLogLog stores no members.
+        let is_stored_whole = !self.guarantees.replaces_value && !matches!(self.operation, Operation::Hll(_));
+        let bytes = self.operation.size_bytes().saturating_sub(self.elements * ELEMENT_BYTES);
+        match write.engine.inner.store.abilities().update_bytes_max.filter(|max| is_stored_whole && bytes > *max) {
+            Some(size_bytes_max) => Err(StoreError::TooLarge { size_bytes_max }.into()),
+            None => Ok(()),
+        }
+    }
+
+    fn conditions(&self) -> &Conditions {
+        &self.guarantees.conditions
+    }
+
+    fn operation(&self) -> Timed {
+        timed_update(self.operation.data_type())
+    }
+
     fn prepare<'a>(&'a mut self, write: &'a Write<'_>) -> Option<BoxFuture<'a, Result<(), EngineError>>> {
         self.guarantees.replaces_value.then(|| Box::pin(self.prepare_edit(write)) as _)
     }
 
     fn size(&self) -> Size {
         let is_large = self.elements > LARGE_ELEMENTS_MIN || self.names_bytes > LARGE_BYTES_MIN;
-        Size { content_bytes: self.operation.size_bytes(), names_bytes: self.names_bytes, is_large }
+        Size {
+            elements: self.elements,
+            has_edit: self.edit_memory.is_some(),
+            content_bytes: self.operation.size_bytes(),
+            names_bytes: self.names_bytes,
+            is_large,
+        }
     }
 
     fn selections(&self, write: &Write<'_>) -> Vec<Selection> {
@@ -207,7 +247,7 @@ impl Change for UpdateChange<'_> {
             selections.retain(|selection| *selection != Selection::Siblings);
         }
         if write.demand.is_conditional || needs_object || !self.dotted.is_empty() {
-            selections.extend(self.dotted.iter().flat_map(|it| [&it.field, &it.map]).map(presence).map(Selection::Key));
+            dotted::plan(&self.dotted, &mut selections);
             conditions.plan(&mut selections);
             selections.sort();
             selections.dedup();
@@ -243,7 +283,16 @@ impl UpdateChange<'_> {
 
     /// Reserves the memory for comparing the stored map with its replacement.
     async fn prepare_edit(&mut self, write: &Write<'_>) -> Result<(), EngineError> {
-        match write.engine.inner.reserve_for_edit(write.name, write.demand).await? {
+        let timeout = if write.may_wait_for_memory { write.demand.timeout } else { Duration::ZERO };
+        let reserved = match write.engine.inner.reserve_for_edit(write.name, Demand { timeout, ..write.demand }).await {
+            Err(EngineError::Store(error))
+                if !write.may_wait_for_memory && Cause::of(&error) == Some(Cause::NoMemory) =>
+            {
+                None
+            }
+            reserved => reserved?,
+        };
+        match reserved {
             Some((memory, cells)) => {
                 self.edit_memory = Some(Box::new(memory));
                 self.elements += cells;
@@ -256,7 +305,7 @@ impl UpdateChange<'_> {
 
     /// Returns the first precondition that does not hold. An expired object has already been removed.
     fn unmet(&self, write: &Write<'_>, seen: &LiveCells) -> Result<Option<Unmet>, EngineError> {
-        if let Err(name) = dotted::check(&self.dotted, |path| !seen.at(&presence(path)).is_empty()) {
+        if let Err(name) = dotted::check_cells(&self.dotted, seen) {
             return Ok(Some(Unmet::DottedName(name)));
         }
         if !write.demand.is_conditional {
@@ -319,10 +368,6 @@ impl UpdateChange<'_> {
 /// another server would add that server's share of the old counter to the new one.
 fn may_rewrite(engine: &Engine) -> bool {
     !engine.is_shared()
-}
-
-fn presence(path: &Path) -> CellKey {
-    CellKey { path: path.clone(), element: Element::Presence }
 }
 
 /// The operation under which an update appears in the metrics.

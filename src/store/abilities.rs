@@ -11,6 +11,7 @@ use super::change_log::ChangeLog;
 use super::expiry_queue::ExpiryQueue;
 use super::fence::{Entered, Fence};
 use super::maps::MapDelta;
+use super::transactions::Transactions;
 use super::used_keys::UsedKeys;
 use super::{Demand, OpenObject, StoreFuture};
 use crate::domain::cell::{Cell, CellKey};
@@ -20,7 +21,7 @@ use crate::domain::expiry::{Expiry, Lifetime};
 use crate::domain::idempotency::UsedKey;
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::support::receipt::{Receipt, StoreError};
+use crate::support::receipt::{Cause, Receipt, StoreError};
 
 /// The abilities of a store.
 #[derive(Clone, Copy, Default)]
@@ -32,11 +33,14 @@ pub(crate) struct Abilities<'a> {
     pub(crate) shared_records: Option<&'a dyn SharedRecords>,
     pub(crate) recovery: Option<&'a dyn Recovery>,
     pub(crate) used_keys: Option<&'a dyn UsedKeys>,
+    pub(crate) transactions: Option<&'a dyn Transactions>,
     pub(crate) change_log: Option<&'a dyn ChangeLog>,
     pub(crate) disk: Option<&'a dyn Disk>,
     pub(crate) datacenters: Option<&'a dyn OtherDatacenters>,
     /// Only the store of a server with an archive has one.
     pub(crate) fence: Option<&'a Arc<Fence>>,
+    /// The store refuses an update whose names and values alone have more bytes.
+    pub(crate) update_bytes_max: Option<usize>,
     /// Whether other servers write too, and the condition of a write does not exclude theirs.
     pub(crate) has_local_conditions: bool,
     /// Whether servers write in another datacenter although only one may. `None` if the store has no datacenters.
@@ -56,6 +60,12 @@ impl<'a> Abilities<'a> {
     /// When the store cannot keep them.
     pub(crate) fn used_keys(self) -> Result<&'a dyn UsedKeys, StoreError> {
         self.used_keys.ok_or_else(|| StoreError::failed("this store does not support idempotency keys"))
+    }
+
+    /// # Errors
+    /// When the store has none.
+    pub(crate) fn transactions(self) -> Result<&'a dyn Transactions, StoreError> {
+        self.transactions.ok_or_else(|| Cause::NoTransactions.error())
     }
 
     /// Waits until the fence is open, if there is one.

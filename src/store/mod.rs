@@ -66,6 +66,7 @@ mod old_names;
 pub(crate) mod pacing;
 mod partition;
 pub(crate) mod records;
+pub(crate) mod transactions;
 pub(crate) mod used_keys;
 pub mod write_budget;
 

@@ -1,9 +1,11 @@
 //! The names of all records, and which of them a dump has. A name that ends with `/` begins the names of several.
 
 use bytes::Bytes;
+use serde::Deserialize;
 
 use crate::domain::atomix::PartitionSet;
 use crate::domain::expiry_rules::RULE_RECORDS;
+use crate::support::receipt::{Cause, StoreError};
 
 // These belong to the data.
 /// Bucket types.
@@ -58,6 +60,23 @@ pub(crate) fn is_replayed(name: &[u8]) -> bool {
 /// The value of one among all records.
 pub(crate) fn find<'a>(records: &'a [(Bytes, Bytes)], name: &str) -> Option<&'a Bytes> {
     records.iter().find(|(found, _)| found == name).map(|(_, value)| value)
+}
+
+/// Checks that a store with this value of the record [`STANDBY`] has its objects from one moment. Otherwise, it may have
+/// a part of a transaction.
+///
+/// # Errors
+/// While a standby is being resynchronized from a base backup.
+pub(crate) fn check_one_moment(standby: Option<&Bytes>) -> Result<(), StoreError> {
+    #[derive(Deserialize)]
+    struct Following {
+        is_resyncing: bool,
+        is_promoted: bool,
+    }
+    match standby.and_then(|record| serde_json::from_slice(record).ok()) {
+        Some(Following { is_resyncing: true, is_promoted: false }) => Err(Cause::Resyncing.error()),
+        _ => Ok(()),
+    }
 }
 
 /// The partitions in the record [`MAP_LEFT_OUT`].

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{Demand, Resolve, StoreFuture};
 use crate::domain::idempotency::{KeyId, UsedKey};
 use crate::domain::key::ObjectName;
+use crate::domain::refusal::Refusal;
 use crate::domain::selection::Selection;
 use crate::support::receipt::Receipt;
 
@@ -27,6 +28,12 @@ pub(crate) struct KeyedWrite<'a> {
     pub(crate) name: &'a ObjectName,
     pub(crate) id: KeyId,
     pub(crate) fingerprint: u64,
+}
+
+impl KeyedWrite<'_> {
+    pub(crate) fn stored_fingerprint(&self, refusal: Option<Refusal>) -> u64 {
+        refusal.map_or(self.fingerprint, |refusal| refusal.fingerprint(self.fingerprint))
+    }
 }
 
 pub(crate) enum Reserved<'a> {
@@ -76,6 +83,6 @@ pub(crate) trait Attempt: Send {
         resolve: Resolve<'a>,
     ) -> StoreFuture<'a, ()>;
 
-    /// Commits the key of a request that has succeeded without a delta.
-    fn commit_alone<'a>(&'a mut self, receipt: &'a mut Receipt) -> StoreFuture<'a, ()>;
+    /// Commits the key of a request that has ended without a delta. A refusal replaces the request's fingerprint.
+    fn commit_alone<'a>(&'a mut self, refusal: Option<Refusal>, receipt: &'a mut Receipt) -> StoreFuture<'a, ()>;
 }

@@ -21,6 +21,10 @@ mod run;
 mod strace;
 #[path = "../support/mod.rs"]
 mod support;
+mod transactions;
+#[path = "../support/v1.rs"]
+#[allow(dead_code, reason = "this test uses its part")]
+mod v1;
 
 use tempfile::TempDir;
 

@@ -16,7 +16,7 @@ use crate::load::check;
 use crate::requests::{get, put};
 use crate::run::{ENV, Expected, LONG, MADE_TYPE, Plan, Run, data};
 use crate::support::{Server, serve, setting, sized};
-use crate::{maps, scratch};
+use crate::{maps, scratch, transactions};
 
 /// One in this many servers that start after a failure has a journal too, and meets another failure.
 const SECOND_FAILURE_EVERY: u64 = 10;
@@ -165,6 +165,7 @@ fn holds_what_is_expected(mut command: Command, root: &Path, expected: &Expected
     let mut connection = server.connect();
     check(&mut connection, &expected.connections);
     maps::check(&server, expected.maps);
+    transactions::check(&server, expected.transactions);
     let bucket_type = if expected.has_type { MADE_TYPE } else { "default" };
     let reply = connection.ask(&put(bucket_type, "after", "failure", "written"));
     assert!(matches!(reply, Reply::Put(_)), "{reply:?}");

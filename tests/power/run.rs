@@ -8,8 +8,8 @@ use std::thread;
 
 use crate::journal::{Marks, preload};
 use crate::load::{KINDS, Progress, Progresses, Witness, check, work};
-use crate::maps;
 use crate::support::{Server, serve};
+use crate::{maps, transactions};
 
 pub const CONNECTIONS: u64 = 4;
 /// The store has little memory, so it flushes often.
@@ -72,7 +72,8 @@ impl Run {
             let mut server = self.start(command).unwrap();
             if life > 0 {
                 let connections = check(&mut server.connect(), &known.connections);
-                let shown = Shown { connections, maps: maps::check(&server, known.maps) };
+                let transactions = transactions::check(&server, known.transactions);
+                let shown = Shown { connections, maps: maps::check(&server, known.maps), transactions };
                 marks.note(shown.mark().as_bytes());
                 known.shown(&shown);
             }
@@ -86,11 +87,13 @@ impl Run {
                     scope.spawn(move || work(address, own, start, batches, told));
                 }
                 let puts = scope.spawn(|| maps::work(&server, &told, batches as u64));
+                let transfers = scope.spawn(|| transactions::work(&server, &told, batches));
                 if life == 0 {
                     server.create_type(MADE_TYPE, r#"{"allow_mult":false}"#);
                     told.note("type");
                 }
                 puts.join().unwrap();
+                transfers.join().unwrap();
                 if is_killed {
                     server.signal("USR2");
                 }
@@ -114,13 +117,14 @@ pub struct Expected {
     pub connections: Vec<Progresses>,
     /// Puts to maps over gRPC.
     pub maps: Progress,
+    pub transactions: Progress,
     pub has_type: bool,
 }
 
 impl Default for Expected {
     fn default() -> Self {
         let connections = vec![Progresses::default(); CONNECTIONS as usize];
-        Self { connections, maps: Progress::default(), has_type: false }
+        Self { connections, maps: Progress::default(), transactions: Progress::default(), has_type: false }
     }
 }
 
@@ -128,11 +132,12 @@ impl Default for Expected {
 pub struct Shown {
     connections: Vec<[u64; KINDS]>,
     maps: u64,
+    transactions: u64,
 }
 
 impl Shown {
     fn mark(&self) -> String {
-        let numbers = self.connections.iter().flatten().chain([&self.maps]).map(u64::to_string);
+        let numbers = self.connections.iter().flatten().chain([&self.maps, &self.transactions]).map(u64::to_string);
         format!("shown {}", numbers.collect::<Vec<_>>().join(" "))
     }
 }
@@ -148,10 +153,12 @@ impl Expected {
             ("answered", [own, kind]) => self.connections[*own as usize][*kind as usize].acknowledged += 1,
             ("puts", []) => self.maps.sent += 1,
             ("put", []) => self.maps.acknowledged += 1,
+            ("transacts", []) => self.transactions.sent += 1,
+            ("transacted", []) => self.transactions.acknowledged += 1,
             ("type", []) => self.has_type = true,
-            ("shown", [connections @ .., maps]) => {
+            ("shown", [connections @ .., maps, transactions]) => {
                 let connections = connections.chunks(KINDS).map(|shown| shown.try_into().unwrap()).collect();
-                self.shown(&Shown { connections, maps: *maps });
+                self.shown(&Shown { connections, maps: *maps, transactions: *transactions });
             }
             _ => panic!("a mark that says {text}"),
         }
@@ -162,6 +169,7 @@ impl Expected {
         let known = |number: &u64| Progress { acknowledged: *number, sent: *number };
         self.connections = shown.connections.iter().map(|shown| shown.each_ref().map(known)).collect();
         self.maps = known(&shown.maps);
+        self.transactions = known(&shown.transactions);
     }
 }
 

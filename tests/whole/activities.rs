@@ -10,7 +10,7 @@ use crate::conductor::End;
 use crate::disk;
 use crate::jobs::{
     Job, administration, batches, changes, consistent, copies, deadlines, import, monitors, parts, properties, queries,
-    queues, readers, removals, sales, search, space, watches,
+    queues, readers, removals, sales, search, space, transactions, watches,
 };
 use crate::ledger::{Family, Rhythm, TIMED};
 use crate::model::{MIB, Shape};
@@ -38,7 +38,7 @@ pub enum Role {
 const ALWAYS: [&str; 3] = ["bystander", "nested-maps", "python"];
 
 /// These need the embedded store.
-const EMBEDDED_ONLY: [&str; 5] = ["atomix", "checkpoint", "compaction", "archive", "standby"];
+const EMBEDDED_ONLY: [&str; 6] = ["transactions", "atomix", "checkpoint", "compaction", "archive", "standby"];
 
 /// The default of `object_size_bytes_max`, less the names, the index entry and the clock.
 const OBJECT_BYTES_MAX: usize = 50 * MIB - 1024;
@@ -133,6 +133,7 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
         entry("consistent", Job(job(2000, consistent::race)), ""),
         entry("sales", Job(job(2000, sales::race)), ""),
         entry("transfers", Job(job(2000, sales::transfer)), ""),
+        entry("transactions", Job(job(500, transactions::transfer)), ""),
         entry("deadlines", Job(job(1000, deadlines::outlive)), ""),
         entry("removals", Job(job(0, removals::remove)), ""),
         entry("administration", Job(job(3000, administration::administer)), "ombak security"),

@@ -32,6 +32,7 @@ Changes to a set are applied in the order given. In a map, removals are applied 
 Write a non-UTF-8 value as {\"base64\": \"...\"}, and a non-UTF-8 field name as `base64:...` plus the type suffix.
 To make an update conditional, add \"require\": [{\"field\": [\"m_map\", \"n_counter\"], \"at_least\": 1}, ...].
 The conditions are equals, at_least, at_most, contains, lacks and exists. If one fails, nothing is written.
+To delete the object if the conditions hold, send {\"require\": [...], \"delete\": true}.
 Riak's HTTP syntax is also accepted: add_all, remove_all, assign, \"enable\", \"disable\", and a \"context\" in the
 outermost object. Pass `-` to read the operation from standard input.
 
@@ -73,11 +74,12 @@ pub(crate) async fn run(args: &UpdateArgs, effective: &Effective) -> Result<Outc
     let name = args.target.object()?;
     let text = &read_text("OPERATION", &args.operation)?;
     // If the data type is given, a malformed operation is refused before the connection is opened.
-    let ((operation, context, conditions), mut client) = match args.datatype {
-        Some(given) => (Parser::CLIENT.parse_conditional(given, text)?, args.target.connect(effective).await?),
+    let parse = |data_type| Parser::CLIENT.parse_update_or_delete(data_type, text).map(|parsed| (data_type, parsed));
+    let ((data_type, (operation, context, conditions)), mut client) = match args.datatype {
+        Some(given) => (parse(given)?, args.target.connect(effective).await?),
         None => {
             let mut client = args.target.connect(effective).await?;
-            (Parser::CLIENT.parse_conditional(ask_datatype(&mut client, &name).await?, text)?, client)
+            (parse(ask_datatype(&mut client, &name).await?)?, client)
         }
     };
     if context.is_some() && args.context.is_some() {
@@ -86,7 +88,7 @@ pub(crate) async fn run(args: &UpdateArgs, effective: &Effective) -> Result<Outc
             reason: "this option cannot be used when the JSON operation already contains a context".to_owned(),
         });
     }
-    if effective.config.map_op_layout == MapOpLayout::Preview && matches!(operation, Operation::Map(_)) {
+    if effective.config.map_op_layout == MapOpLayout::Preview && matches!(operation, Some(Operation::Map(_))) {
         let reason = "the server would misread this map update, because map_op_layout is \"preview\" and \
              `ombak update` cannot send that layout. Send the update with `ombak pbc call --preview` instead";
         match args.target.server.host {
@@ -97,7 +99,7 @@ pub(crate) async fn run(args: &UpdateArgs, effective: &Effective) -> Result<Outc
     let context = context.or_else(|| args.context.clone());
     let exempt =
         if context.is_some() || args.idempotency_key.is_some() { Exempt::FieldRemovals } else { Exempt::Nothing };
-    check_dotted_names(&mut client, &name, &dotted::fields(Some(&operation), exempt, &conditions)).await?;
+    check_dotted_names(&mut client, &name, &dotted::fields(operation.as_ref(), exempt, &conditions)).await?;
     let request = DtUpdateReq {
         bucket: Some(name.bucket),
         key: Some(name.key),
@@ -108,7 +110,14 @@ pub(crate) async fn run(args: &UpdateArgs, effective: &Effective) -> Result<Outc
         ..DtUpdateReq::default()
     };
     let idempotency_key = args.idempotency_key.clone().map(Bytes::from);
-    let updated = match client.update_data_type(request, &operation, conditions.all(), idempotency_key.as_ref()).await {
+    let updated = match client
+        .update_data_type(request, operation.as_ref(), data_type, conditions.all(), idempotency_key.as_ref())
+        .await
+    {
+        Err(error) if operation.is_none() && error.to_string().contains("an update without operation") => {
+            let reason = "nothing was deleted, because the server does not support `delete`: use Ombak 0.6.0 or later";
+            return Err(CliError::failed(reason.to_owned()));
+        }
         Err(error) if !conditions.is_empty() && error.to_string().contains("an update without operation") => {
             let reason = "nothing was written, because the server does not support `require`: use Ombak 0.4.0 or later";
             return Err(CliError::failed(reason.to_owned()));

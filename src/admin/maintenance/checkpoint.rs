@@ -1,5 +1,6 @@
 //! `ombak backup --checkpoint`: makes a data directory of hard links.
 
+use std::fs;
 use std::path::Path;
 
 use indicatif::HumanBytes;
@@ -11,6 +12,7 @@ use crate::admin::config::{Config, StoreKind};
 use crate::admin::control::{self, ControlError, PinReply};
 use crate::store::embedded::checkpoint::{self, CheckpointError, Source};
 use crate::store::embedded::{EmbeddedOptions, offline};
+use crate::store::records;
 
 /// An attempt fails if a merge replaces a table that is newer than the pinned ones. That is rare.
 const ATTEMPTS_MAX: usize = 10;
@@ -39,6 +41,7 @@ pub(super) async fn run(to: &Path, config: &Config) -> Result<Outcome, CliError>
             Err(error) => return Err(failed(format!("cannot create the checkpoint {}: {error}", to.display()))),
         }
     };
+    check_one_moment(EmbeddedOptions { dir: to.to_owned(), ..store.clone() }).await?;
     let lack = match source {
         Source::Stopped => doubt_of(EmbeddedOptions { dir: to.to_owned(), ..store }).await,
         Source::Flushed | Source::ReadOnly => None,
@@ -53,6 +56,16 @@ pub(super) async fn run(to: &Path, config: &Config) -> Result<Outcome, CliError>
     let text = format!("The checkpoint {} has {} of tables\n", to.display(), HumanBytes(linked.size_bytes));
     let warning = lack.into_iter().chain(copied).reduce(|first, second| format!("{first}; {second}"));
     Ok(Outcome { warning, ..Outcome::done(text) })
+}
+
+/// Removes a new checkpoint if its objects are from different times.
+async fn check_one_moment(checkpoint: EmbeddedOptions) -> Result<(), CliError> {
+    let stored = async { offline::snapshot(&checkpoint).ok()?.records().await.ok() };
+    let stored = stored.await.unwrap_or_default();
+    records::check_one_moment(records::find(&stored, records::STANDBY)).map_err(|error| {
+        drop(fs::remove_dir_all(&checkpoint.dir));
+        failed(error)
+    })
 }
 
 /// What the checkpoint of a stopped server may lack. It is asked itself, since its source may have started meanwhile.

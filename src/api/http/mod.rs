@@ -8,6 +8,7 @@ mod answer;
 mod api;
 mod body;
 mod bom;
+mod completion;
 mod connection;
 mod console;
 mod cross_origin;
@@ -39,7 +40,9 @@ use hyper::body::Incoming;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
+use self::completion::Completion;
 use self::connection::Server;
 use self::console::Console;
 use self::response::Response;
@@ -66,6 +69,8 @@ pub struct HttpService {
     riak: Arc<RiakApi>,
     /// `None` without `/v1` and the console.
     v1: Option<Arc<Shared>>,
+    /// The batches that have begun to write.
+    batches: TaskTracker,
 }
 
 impl HttpService {
@@ -93,7 +98,12 @@ impl HttpService {
             search: None,
             console_path: None,
         };
-        Self { server: Arc::new(Server::new(options, budget, address)), riak: Arc::new(riak), v1: None }
+        Self {
+            server: Arc::new(Server::new(options, budget, address)),
+            riak: Arc::new(riak),
+            v1: None,
+            batches: TaskTracker::new(),
+        }
     }
 
     /// The same service, which checks logins if security is enabled.
@@ -168,21 +178,24 @@ impl HttpService {
         stopping: &CancellationToken,
     ) -> BoxFuture<'static, Result<Response, Infallible>> {
         let server = self.server.clone();
+        let mut completion = None;
         let api = match &self.v1 {
             Some(shared) if is_under(&request, V1_PATH) => {
-                Chosen::V1(V1 { shared: shared.clone(), stopping: stopping.clone() })
+                completion = request.uri().path().ends_with("/write").then(|| Completion::new(&self.batches));
+                Chosen::V1(V1 { shared: shared.clone(), stopping: stopping.clone(), completion: completion.clone() })
             }
             Some(_) if is_under(&request, CONSOLE_PATH) => Chosen::Console,
             _ => Chosen::Riak(self.riak.clone()),
         };
-        Box::pin(async move {
+        let answering = Box::pin(async move {
             Ok(match api {
                 Chosen::Riak(riak) => answer::answer(&server, &*riak, caller, request, at_work).await,
                 // Boxed, these do not make the futures of Riak's requests larger.
                 Chosen::V1(v1) => Box::pin(answer::answer(&server, &v1, caller, request, at_work)).await,
                 Chosen::Console => Box::pin(answer::answer(&server, &Console, caller, request, at_work)).await,
             })
-        })
+        });
+        if let Some(completion) = completion { completion.guard(answering) } else { answering }
     }
 }
 
@@ -230,9 +243,12 @@ impl HttpServer {
         self.listener.address()
     }
 
-    /// Serves until `stopping` is cancelled. After that, requests in work may go on until the drain timeout.
+    /// Serves until `stopping` is cancelled. After that, requests in work may go on until the drain timeout. Batches
+    /// that have begun to write are completed even after that.
     pub async fn serve(self, accepting: Accepting, stopping: CancellationToken) {
         let Self { listener, service, entrance } = self;
+        let batches = TaskTracker::new();
+        let service = HttpService { batches: batches.clone(), ..service };
         let shared = Arc::new((service, entrance, listener.proxy_protocol.clone()));
         let clients = listener.clients.clone();
         accept(listener, accepting, stopping.clone(), |accepted| {
@@ -251,5 +267,7 @@ impl HttpServer {
             }
         })
         .await;
+        batches.close();
+        batches.wait().await;
     }
 }

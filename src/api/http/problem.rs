@@ -23,7 +23,7 @@ use crate::domain::precondition::Unmet;
 use crate::engine::{EngineError, FeedError, InspectError, WatchError};
 use crate::search::{IndexError, SearchError};
 use crate::security::NoAccess;
-use crate::support::receipt::{ErrorClass, StoreError};
+use crate::support::receipt::{Cause, ErrorClass, RefusedFor, StoreError};
 use crate::support::telemetry::request::Severity;
 use crate::support::telemetry::task::Panicked;
 
@@ -88,11 +88,13 @@ pub(super) struct Problem {
     allowed: Option<String>,
     /// The position in `require` of the condition that failed.
     condition: Option<usize>,
+    /// The position of the write that made a transaction fail.
+    entry: Option<usize>,
 }
 
 impl Problem {
     pub(super) fn new(code: Code, detail: impl Display) -> Self {
-        Self { code, detail: detail.to_string(), severity: Severity::None, allowed: None, condition: None }
+        Self { code, detail: detail.to_string(), severity: Severity::None, allowed: None, condition: None, entry: None }
     }
 
     pub(super) fn no_such_route() -> Self {
@@ -110,6 +112,11 @@ impl Problem {
         Self::new(Code::APPLIED, applied_but(&self.detail))
     }
 
+    /// The same problem, for a write of a transaction.
+    pub(super) fn in_entry(self, index: usize) -> Self {
+        Self { entry: Some(index), detail: format!("writes[{index}]: {}", self.detail), ..self }
+    }
+
     pub(super) fn code(&self) -> Code {
         self.code
     }
@@ -124,6 +131,9 @@ impl Problem {
         let mut json = json!({ "title": status.canonical_reason(), "status": status.as_u16(), "code": code, "detail": self.detail });
         if let Some(index) = self.condition {
             json["condition"] = index.into();
+        }
+        if let Some(index) = self.entry {
+            json["entry"] = index.into();
         }
         json.to_string()
     }
@@ -157,6 +167,11 @@ impl Problem {
             | EngineError::MustAllowMult => Code::CONFLICT,
             EngineError::NoDataType | EngineError::DataTypeMismatch { .. } => Code::WRONG_TYPE,
             EngineError::Context(_) | EngineError::TooManyActors(_) | EngineError::Props(_) => Code::INVALID,
+            EngineError::Store(error)
+                if Cause::of(error) == Some(Cause::RefusedBefore { fault: RefusedFor::NotPresent }) =>
+            {
+                Code::NOT_PRESENT
+            }
             EngineError::Store(error) => match error.class() {
                 ErrorClass::Invalid => Code::INVALID,
                 ErrorClass::KeyReused => Code::KEY_REUSED,

@@ -1,4 +1,4 @@
-//! Parses `require`, the list of conditions in an update.
+//! Parses `require`, the list of conditions in a write.
 
 use bytes::Bytes;
 
@@ -24,6 +24,20 @@ impl Parser {
         let (mut term, context) = self.body(text)?;
         let conditions = take(&mut term, data_type)?;
         Ok((self.operation(data_type, &term)?, context, conditions))
+    }
+
+    /// The same, but returns no operation if the text has `"delete": true` instead of one.
+    pub(crate) fn parse_update_or_delete(
+        &self,
+        data_type: DataType,
+        text: &str,
+    ) -> Result<(Option<Operation>, Option<Bytes>, Conditions), OperationError> {
+        let (mut term, context) = self.body(text)?;
+        let conditions = take(&mut term, data_type)?;
+        let deletes = Object::of(&term).is_some_and(|object| {
+            object.members().count() == 1 && object.get("delete").is_some_and(|value| value.is_atom("true"))
+        });
+        Ok(((!deletes).then(|| self.operation(data_type, &term)).transpose()?, context, conditions))
     }
 }
 
@@ -67,13 +81,16 @@ fn field_name(term: &Term) -> Result<FieldName, Mismatch> {
 }
 
 fn predicate(path: &Path, name: &[u8], operand: &Term) -> Result<Predicate, Mismatch> {
+    let kind = path.fields().last().map(|field| field.kind);
     Ok(match name {
-        b"equals" => match path.fields().last().map(|field| field.kind) {
+        b"equals" => match kind {
             None | Some(FieldKind::Counter) => Predicate::CounterEquals(literal::counter(operand)?),
             Some(FieldKind::Register) => Predicate::RegisterEquals(literal::scalar(operand)?),
             Some(FieldKind::Flag) => Predicate::FlagEquals(shape::boolean(operand)?),
             Some(FieldKind::Set | FieldKind::Map) => return Err("requires a counter, a register or a flag".into()),
         },
+        b"at_least" if kind == Some(FieldKind::Register) => Predicate::RegisterAtLeast(literal::scalar(operand)?),
+        b"at_most" if kind == Some(FieldKind::Register) => Predicate::RegisterAtMost(literal::scalar(operand)?),
         b"at_least" => Predicate::AtLeast(literal::counter(operand)?),
         b"at_most" => Predicate::AtMost(literal::counter(operand)?),
         b"contains" => Predicate::Contains(literal::scalar(operand)?),

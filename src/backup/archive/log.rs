@@ -13,7 +13,6 @@ use super::time::Moment;
 use crate::domain::cell::Payload;
 use crate::domain::delta::Delta;
 use crate::domain::key::{BucketName, ObjectName};
-use crate::store::embedded::LogEntry;
 
 /// Selects writes. Both times are inclusive.
 pub(crate) struct LogQuery {
@@ -70,8 +69,7 @@ impl LogQuery {
         for (leg, _) in &legs {
             let mut writes = Leg { segments: self.segments_of(leg), ..leg.clone() }.writes();
             while let Some((_, time, entry)) = writes.next().await? {
-                let (LogEntry::Delta(name, delta) | LogEntry::Keyed(_, name, delta)) = entry else { continue };
-                if self.matches(&name, time) {
+                for (name, delta) in entry.into_deltas().1.into_iter().filter(|(name, _)| self.matches(name, time)) {
                     let write = LoggedWrite { time, kind: kind(&delta), key: name.key, history: leg.history.name() };
                     if let ControlFlow::Break(reason) = visit(write) {
                         return Ok(ControlFlow::Break(reason));

@@ -1,9 +1,11 @@
 //! Makes the writes of segments again, in either store.
 //!
 //! Cells keep their dots. A write that the store may have had before is merged. So if a crash makes a standby replay a
-//! segment twice, the store is the same at its end.
+//! segment twice, the store is the same at its end. Until then, a repeated write may bring back what a later transaction
+//! has removed. A standby therefore saves its position around each transaction, and never repeats writes across one.
 
 use std::collections::{BTreeMap, HashMap};
+use std::iter::{from_fn, once};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +14,7 @@ use tokio::task::yield_now;
 use tokio::time::sleep;
 
 use super::error::ArchiveError;
+use super::following::Following;
 use super::names::Point;
 use super::plan::{Limit, Plan};
 use super::segment::{SegmentReader, Write, download};
@@ -51,6 +54,8 @@ pub(crate) struct Replay {
     is_shared: bool,
     /// Whether the store may have some writes of the next segment.
     pub(super) may_repeat: bool,
+    /// A standby's record, with the position that it last saved.
+    pub(super) following: Option<Following>,
     /// The time of the latest write of an object, by its dot.
     pub(super) latest: Moment,
     /// Whether a record or a map was written since this was taken.
@@ -59,10 +64,24 @@ pub(crate) struct Replay {
     pub(crate) has_left_out_maps: bool,
 }
 
+fn is_transaction((_, _, entry): &Write) -> bool {
+    matches!(entry, LogEntry::Transaction(_))
+}
+
 impl Replay {
     pub(crate) fn new(target: Target, maps: MapTarget, is_shared: bool) -> Self {
         let (positions, latest, may_repeat, has_changed_settings, has_left_out_maps) = Default::default();
-        Self { target, maps, positions, is_shared, may_repeat, latest, has_changed_settings, has_left_out_maps }
+        Self {
+            target,
+            maps,
+            positions,
+            is_shared,
+            may_repeat,
+            latest,
+            has_changed_settings,
+            has_left_out_maps,
+            following: None,
+        }
     }
 
     /// Applies the writes that follow the base of a plan, and reports their number so far to `reached`. Returns the
@@ -105,12 +124,35 @@ impl Replay {
             writes.retain(|(position, time, _)| {
                 *position > at.position && *position <= until.position && *time <= until.time
             });
-            if let Some((position, time, _)) = writes.last() {
-                at = Point { position: *position, time: at.time.max(*time), run: segment.segment.end.run };
+            let mut writes = writes.into_iter().peekable();
+            while let Some(first) = writes.next() {
+                let is_alone = is_transaction(&first);
+                let following = from_fn(|| writes.next_if(|write| !is_alone && !is_transaction(write)));
+                let group: Vec<_> = once(first).chain(following).collect();
+                if is_alone {
+                    self.save_position(at).await?;
+                }
+                if let Some((position, time, _)) = group.last() {
+                    at = Point { position: *position, time: at.time.max(*time), run: segment.segment.end.run };
+                }
+                self.make(group).await?;
+                if is_alone {
+                    self.save_position(at).await?;
+                }
             }
-            self.make(writes).await?;
             made(at);
         }
+    }
+
+    /// Writes become durable in order, so nobody needs to wait for this one.
+    async fn save_position(&mut self, at: Point) -> Result<(), ArchiveError> {
+        if let Some(following) = self.following.as_mut().filter(|_| !self.is_shared) {
+            let advanced = Following { at, ..following.clone() };
+            let record = Some(advanced.encode()?);
+            self.target.store.put_record(records::STANDBY.into(), record, None, &mut Receipt::default()).await?;
+            *following = advanced;
+        }
+        Ok(())
     }
 
     pub(crate) fn loader(&self) -> &Loader {
@@ -120,14 +162,21 @@ impl Replay {
     async fn make(&mut self, writes: Vec<Write>) -> Result<(), ArchiveError> {
         let (mut deltas, mut used_keys) = (Vec::new(), Vec::new());
         for (_, _, entry) in writes {
-            if let LogEntry::Keyed(key, ..) = entry {
-                used_keys.push(key);
-            }
             match entry {
-                LogEntry::Delta(name, delta) | LogEntry::Keyed(_, name, delta) => {
-                    self.target.settle(&name).await?;
-                    self.latest = self.latest.max(Moment(delta.dot.time.0));
-                    deltas.push((name, delta));
+                LogEntry::Delta(..) | LogEntry::Keyed(..) | LogEntry::Transaction(_) => {
+                    let (key, own) = entry.into_deltas();
+                    for (name, delta) in &own {
+                        self.target.settle(name).await?;
+                        self.latest = self.latest.max(Moment(delta.dot.time.0));
+                    }
+                    if own.len() > 1 && self.loader().has_transactions() {
+                        self.make_deltas(std::mem::take(&mut deltas)).await?;
+                        self.loader().append_together(own, key, self.may_repeat).await?;
+                        tokio::task::consume_budget().await;
+                    } else {
+                        used_keys.extend(key);
+                        deltas.extend(own);
+                    }
                 }
                 LogEntry::Record(name, value) if self.takes_record(&name) => {
                     self.make_deltas(std::mem::take(&mut deltas)).await?;

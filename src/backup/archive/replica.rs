@@ -153,7 +153,9 @@ impl Local for Replica {
         let applier = &mut *self.applier.wait().await.lock().await;
         let mut downloads = download(&leg.history, leg.segments);
         while let Some(reader) = downloads.try_next().await? {
+            applier.replay.following = Some(following.clone());
             let at = applier.replay.of_segment(reader, following.at, leg.until, &applied).await;
+            following.at = applier.replay.following.take().map_or(following.at, |saved| saved.at);
             // Until the position is saved, a failure repeats the segment.
             applier.replay.may_repeat = true;
             let advanced = Following { at: at?, ..following.clone() };

@@ -92,6 +92,7 @@ struct Encoder {
 impl Encoder {
     async fn run(&mut self, without_security: bool) -> Result<(), DumpError> {
         let settings = self.snapshot.records().await?;
+        records::check_one_moment(records::find(&settings, records::STANDBY))?;
         let partitions = self.snapshot.map_partitions().await?;
         let header = pb::Header {
             id: getrandom::u64().map_err(|error| StoreError::failed(error.to_string()))?,

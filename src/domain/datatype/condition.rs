@@ -1,11 +1,13 @@
-//! Conditions on the value of a data type, which must hold before an update is applied.
+//! Conditions on the value of a data type, which must hold before a write is applied.
 
+use std::cmp::Ordering;
 use std::fmt;
 
 use bytes::Bytes;
 use thiserror::Error;
 
 use super::DataType;
+use super::decimal::Decimal;
 use super::value::Kind;
 use crate::domain::cell::{CellKey, CounterShare, Element, FieldKind, Path, Payload};
 use crate::domain::key::quoted;
@@ -30,6 +32,9 @@ pub(crate) enum Predicate {
     FlagEquals(bool),
     AtLeast(i64),
     AtMost(i64),
+    /// The operands are decimal numbers.
+    RegisterAtLeast(Bytes),
+    RegisterAtMost(Bytes),
     Contains(Bytes),
     Lacks(Bytes),
     Exists(bool),
@@ -57,6 +62,8 @@ pub(crate) struct FailedCondition {
 pub(crate) struct Conditions(Vec<Condition>);
 
 impl Conditions {
+    pub(crate) const NONE: &Self = &Self(Vec::new());
+
     pub(crate) fn new(conditions: Vec<Condition>, data_type: DataType) -> Result<Self, ConditionError> {
         let size_bytes: usize = conditions.iter().map(Condition::size_bytes).sum();
         if conditions.len() > CONDITIONS_MAX || size_bytes > CONDITIONS_BYTES_MAX {
@@ -88,10 +95,11 @@ impl Conditions {
 
     /// Fails with the first condition that does not hold.
     pub(crate) fn check(&self, seen: &LiveCells) -> Result<(), FailedCondition> {
-        match self.0.iter().enumerate().find(|(_, condition)| !condition.holds(seen)) {
-            Some((index, condition)) => Err(FailedCondition { index, condition: condition.clone() }),
-            None => Ok(()),
-        }
+        self.0.iter().position(|it| !it.holds(seen)).and_then(|index| self.failed(index)).map_or(Ok(()), Err)
+    }
+
+    pub(crate) fn failed(&self, index: usize) -> Option<FailedCondition> {
+        Some(FailedCondition { index, condition: self.0.get(index)?.clone() })
     }
 }
 
@@ -107,12 +115,17 @@ impl Condition {
             }
             kind = Kind::Field(field.kind);
         }
-        let (fits, reason) = match self.predicate {
+        let (fits, reason) = match &self.predicate {
             Predicate::CounterEquals(_) | Predicate::AtLeast(_) | Predicate::AtMost(_) => (
                 matches!(kind, Kind::Root(DataType::Counter) | Kind::Field(FieldKind::Counter)),
-                "only a counter can be compared with a number",
+                "only a counter or a register can be compared with a number",
             ),
-            Predicate::RegisterEquals(_) => (kind == Kind::Field(FieldKind::Register), "the field must be a register"),
+            Predicate::RegisterAtLeast(bound) | Predicate::RegisterAtMost(bound) if Decimal::parse(bound).is_none() => {
+                return Err("a register can be compared only with a decimal number");
+            }
+            Predicate::RegisterEquals(_) | Predicate::RegisterAtLeast(_) | Predicate::RegisterAtMost(_) => {
+                (kind == Kind::Field(FieldKind::Register), "the field must be a register")
+            }
             Predicate::FlagEquals(_) => (kind == Kind::Field(FieldKind::Flag), "the field must be a flag"),
             Predicate::Contains(_) | Predicate::Lacks(_) => (kind.is_set(), "`contains` and `lacks` require a set"),
             Predicate::Exists(_) => return Ok(()),
@@ -122,7 +135,11 @@ impl Condition {
 
     fn size_bytes(&self) -> usize {
         let operand_bytes = match &self.predicate {
-            Predicate::RegisterEquals(bytes) | Predicate::Contains(bytes) | Predicate::Lacks(bytes) => bytes.len(),
+            Predicate::RegisterEquals(bytes)
+            | Predicate::RegisterAtLeast(bytes)
+            | Predicate::RegisterAtMost(bytes)
+            | Predicate::Contains(bytes)
+            | Predicate::Lacks(bytes) => bytes.len(),
             _ => 0,
         };
         operand_bytes + self.path.fields().iter().map(|field| field.name.len()).sum::<usize>()
@@ -131,7 +148,9 @@ impl Condition {
     fn key(&self) -> CellKey {
         let element = match &self.predicate {
             Predicate::CounterEquals(_) | Predicate::AtLeast(_) | Predicate::AtMost(_) => Element::Counter,
-            Predicate::RegisterEquals(_) => Element::Register,
+            Predicate::RegisterEquals(_) | Predicate::RegisterAtLeast(_) | Predicate::RegisterAtMost(_) => {
+                Element::Register
+            }
             Predicate::FlagEquals(_) => Element::Flag,
             Predicate::Contains(member) | Predicate::Lacks(member) => Element::Member(member.clone()),
             Predicate::Exists(_) => Element::Presence,
@@ -153,7 +172,10 @@ impl Condition {
                 _ => {}
             }
         }
+        let compared = |bound: &[u8]| Some(Decimal::parse(register?.value.as_ref()?)?.compare(Decimal::parse(bound)?));
         match &self.predicate {
+            Predicate::RegisterAtLeast(bound) => compared(bound).is_some_and(Ordering::is_ge),
+            Predicate::RegisterAtMost(bound) => compared(bound).is_some_and(Ordering::is_le),
             Predicate::CounterEquals(number) => counter.value() == i128::from(*number),
             Predicate::AtLeast(number) => counter.value() >= i128::from(*number),
             Predicate::AtMost(number) => counter.value() <= i128::from(*number),
@@ -181,6 +203,8 @@ impl fmt::Display for Condition {
             Predicate::FlagEquals(is_enabled) => write!(out, "equals {is_enabled}"),
             Predicate::AtLeast(number) => write!(out, "at_least {number}"),
             Predicate::AtMost(number) => write!(out, "at_most {number}"),
+            Predicate::RegisterAtLeast(bound) => write!(out, "at_least {}", quoted(bound)),
+            Predicate::RegisterAtMost(bound) => write!(out, "at_most {}", quoted(bound)),
             Predicate::Contains(member) => write!(out, "contains `{}`", quoted(member)),
             Predicate::Lacks(member) => write!(out, "lacks `{}`", quoted(member)),
             Predicate::Exists(exists) => write!(out, "exists {exists}"),

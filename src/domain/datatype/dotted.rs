@@ -7,8 +7,9 @@ use thiserror::Error;
 
 use super::condition::Conditions;
 use super::{FieldOperation, MapOperation, Operation};
-use crate::domain::cell::{FieldKind, FieldName, Path};
+use crate::domain::cell::{CellKey, Element, FieldKind, FieldName, Path};
 use crate::domain::key::quoted;
+use crate::domain::selection::{LiveCells, Selection};
 
 const SEPARATOR: &[u8] = b"_map.";
 
@@ -52,6 +53,20 @@ pub(crate) fn check(fields: &[DottedField], exists: impl Fn(&Path) -> bool) -> R
     let mistake = fields.iter().find(|dotted| exists(&dotted.map) && !exists(&dotted.field));
     let map = mistake.and_then(|dotted| dotted.map.fields().last());
     map.map_or(Ok(()), |map| Err(DottedName(format!("{}_map", quoted(&map.name)))))
+}
+
+/// Adds the cells that [`check_cells`] needs.
+pub(crate) fn plan(fields: &[DottedField], selections: &mut Vec<Selection>) {
+    selections.extend(fields.iter().flat_map(|it| [&it.field, &it.map]).map(presence).map(Selection::Key));
+}
+
+#[inline]
+pub(crate) fn check_cells(fields: &[DottedField], seen: &LiveCells) -> Result<(), DottedName> {
+    check(fields, |path| !seen.at(&presence(path)).is_empty())
+}
+
+fn presence(path: &Path) -> CellKey {
+    CellKey { path: path.clone(), element: Element::Presence }
 }
 
 fn collect(path: &Path, map: &MapOperation, exempt: Exempt, found: &mut Vec<DottedField>) {

@@ -4,6 +4,7 @@
 //! error, and [`value::fold`] turns cells into a value. `ARCHITECTURE.md#the-model` has the rules.
 
 pub(crate) mod condition;
+mod decimal;
 pub(crate) mod dotted;
 pub mod limits;
 pub(crate) mod overwrite;
@@ -219,7 +220,7 @@ impl Operation {
 }
 
 /// The approximate memory for an element, without its name and value, in bytes.
-const ELEMENT_BYTES: usize = 64;
+pub(crate) const ELEMENT_BYTES: usize = 64;
 
 fn members_bytes(members: &[Bytes]) -> usize {
     members.iter().map(|member| ELEMENT_BYTES + member.len()).sum()

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use crate::domain::context::CausalContext;
+use crate::domain::datatype::condition::Conditions;
 use crate::domain::delta::Delta;
 use crate::domain::expiry::Expiry;
 use crate::domain::key::ObjectName;
@@ -16,12 +17,29 @@ use crate::engine::import::riak_contexts::Use;
 use crate::engine::replicas::nonzero;
 use crate::engine::{Engine, EngineError, Guarantees, WriteOptions};
 use crate::store::Demand;
+use crate::store::used_keys::KeyedWrite;
 use crate::support::receipt::Receipt;
+use crate::support::telemetry::operation::Operation;
 
 /// The rules of one kind of write. A change takes no lock and writes nothing.
-pub(in crate::engine) trait Change: Send {
+pub(in crate::engine) trait Change: Send + Sync {
     /// Runs the checks that need no stored data, and [decodes the context](Write::decode_context).
     fn validate(&mut self, write: &mut Write<'_>) -> Result<(), EngineError>;
+
+    /// Further checks that need no stored data. A single write leaves them to `resolve`, because Riak reports a failed
+    /// condition first.
+    fn validate_early(&self, _write: &Write<'_>) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    fn conditions(&self) -> &Conditions {
+        Conditions::NONE
+    }
+
+    /// The operation under which the write appears in the metrics.
+    fn operation(&self) -> Operation {
+        Operation::Put
+    }
 
     /// Work that may wait for memory, and so cannot be done under the lock.
     fn prepare<'a>(&'a mut self, _write: &'a Write<'_>) -> Option<BoxFuture<'a, Result<(), EngineError>>> {
@@ -41,8 +59,33 @@ pub(in crate::engine) trait Change: Send {
     fn resolve(&mut self, write: &Write<'_>, seen: LiveCells) -> Result<Resolution, EngineError>;
 }
 
+/// A write that is ready to run, with its idempotency key.
+pub(in crate::engine) struct Planned<'a, C = Box<dyn Change + 'a>> {
+    pub(in crate::engine) write: Write<'a>,
+    pub(in crate::engine) change: C,
+    pub(in crate::engine) key: Option<KeyedWrite<'a>>,
+}
+
+impl<'a, C: Change + 'a> Planned<'a, C> {
+    pub(in crate::engine) fn boxed(self) -> Planned<'a> {
+        Planned { write: self.write, change: Box::new(self.change), key: self.key }
+    }
+}
+
+impl Planned<'_> {
+    /// Runs all checks that need no stored data.
+    pub(in crate::engine) fn validate(&mut self) -> Result<(), EngineError> {
+        self.change.validate(&mut self.write)?;
+        self.change.validate_early(&self.write)
+    }
+}
+
 #[derive(Default)]
 pub(in crate::engine) struct Size {
+    /// The number of members, fields or metadata entries.
+    pub(in crate::engine) elements: usize,
+    /// Whether the write holds memory for reading its whole object.
+    pub(in crate::engine) has_edit: bool,
     pub(in crate::engine) content_bytes: usize,
     /// The total size of the names that the store repeats for each cell or index entry.
     pub(in crate::engine) names_bytes: usize,
@@ -60,6 +103,8 @@ pub(in crate::engine) enum Kind {
     Update,
     /// An update that replaces a whole map.
     Replace,
+    /// The conditions of a transaction on an object that it does not change.
+    Check,
 }
 
 impl Kind {
@@ -74,7 +119,7 @@ pub(in crate::engine) struct Write<'a> {
     pub(in crate::engine) name: &'a ObjectName,
     pub(in crate::engine) props: &'a BucketProps,
     pub(in crate::engine) guarantees: &'a Guarantees,
-    pub(in crate::engine) options: &'a WriteOptions,
+    pub(in crate::engine) options: WriteOptions,
     pub(in crate::engine) demand: Demand,
     pub(in crate::engine) expiry: Expiry,
     pub(in crate::engine) context: Option<CausalContext>,
@@ -82,6 +127,7 @@ pub(in crate::engine) struct Write<'a> {
     pub(in crate::engine) fetched: Option<CausalContext>,
     /// The condition that a strongly consistent bucket imposes.
     pub(in crate::engine) consistency: Option<PutCondition>,
+    pub(in crate::engine) may_wait_for_memory: bool,
     pub(super) kind: Kind,
     sent_context: Option<Bytes>,
     if_context: Option<Bytes>,
@@ -95,7 +141,7 @@ impl<'a> Write<'a> {
         name: &'a ObjectName,
         props: &'a BucketProps,
         sent_context: Option<Bytes>,
-        options: &'a WriteOptions,
+        options: WriteOptions,
         guarantees: &'a Guarantees,
     ) -> Self {
         let level = options.level(&engine.inner, props);
@@ -113,6 +159,7 @@ impl<'a> Write<'a> {
             context: None,
             fetched: None,
             consistency: None,
+            may_wait_for_memory: true,
             kind,
             sent_context,
             if_context: guarantees.if_context.clone(),

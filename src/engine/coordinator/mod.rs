@@ -5,22 +5,29 @@
 
 mod change;
 mod permit;
+mod transaction;
 
 use std::pin::pin;
 
-pub(super) use self::change::{Change, Kind, Resolution, Size, Write};
+pub(super) use self::change::{Change, Kind, Planned, Resolution, Size, Write};
 use self::permit::ObjectPermit;
+pub(crate) use self::transaction::Aborted;
+pub(super) use self::transaction::Transaction;
 use super::idempotency::Once;
 use super::large::Turn;
 use super::reads::unhurried;
 use super::{EngineError, SyncOnDrop};
+use crate::domain::datatype::UpdateError;
+use crate::domain::datatype::condition::Conditions;
 use crate::domain::expiry::Expiry;
+use crate::domain::object::ObjectError;
 use crate::domain::precondition::Unmet;
 use crate::domain::quorum::Level;
+use crate::domain::refusal::{Reason, Refusal};
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::used_keys::KeyedWrite;
 use crate::store::{Demand, OtherDatacenters, Replication};
-use crate::support::receipt::{Cause, Receipt, StoreError};
+use crate::support::receipt::{Cause, Receipt, RefusedFor, StoreError};
 
 /// How a write has ended.
 #[must_use]
@@ -73,6 +80,8 @@ impl<'a> Coordinator<'a> {
         let ending = if self.key.is_repeated() {
             // A retry succeeds even if a change of the bucket's properties has made the write invalid.
             Ending::Replayed
+        } else if let Once::Refused(refusal) = self.key {
+            Ending::Unmet(Box::new(refused_before(refusal.reason, change.conditions())?))
         } else if let Err(error) = validated {
             Ending::Invalid(Box::new(error))
         } else {
@@ -124,7 +133,7 @@ impl<'a> Coordinator<'a> {
             (Kind::Delete, None) if write.props.keeps_siblings() && !demand.is_conditional => {
                 write.fetched = Some(datacenters.fetch_replaced(name, None, demand).await?);
             }
-            (_, None) => {}
+            (Kind::Check, _) | (_, None) => {}
         }
         self.unlocks_early = !demand.is_conditional;
         if self.unlocks_early {
@@ -198,6 +207,12 @@ impl<'a> Coordinator<'a> {
         if let Some(race) = race {
             Box::pin(race.end(written.as_ref().copied(), demand)).await;
         }
+        if write.guarantees.is_final {
+            let unmet = if let Some(Ending::Unmet(unmet)) = &ending { Some(Ok(&**unmet)) } else { None };
+            if let Some(reason) = written.as_ref().err().map(Err).or(unmet).and_then(final_reason) {
+                Box::pin(engine.inner.use_key(&mut self.key, Some(Refusal { entry: 0, reason }), receipt)).await?;
+            }
+        }
         written.map_err(|error| write.failure(error))?;
         let had_nothing_to_do = match &ending {
             Some(Ending::Unmet(unmet)) => matches!(**unmet, Unmet::Missing(_)),
@@ -205,7 +220,7 @@ impl<'a> Coordinator<'a> {
         };
         if had_nothing_to_do {
             // The key is still used, so that a retry cannot change anything either.
-            Box::pin(engine.inner.use_key(&mut self.key, receipt)).await?;
+            Box::pin(engine.inner.use_key(&mut self.key, None, receipt)).await?;
         }
         Ok(ending)
     }
@@ -247,11 +262,37 @@ impl<'a> Coordinator<'a> {
 /// Checks whether the context of a strongly consistent put is already stale, before the put claims its object. With
 /// several servers, a claim costs two transactions, and most puts to a busy key have a stale context.
 async fn is_late(write: &Write<'_>, receipt: &mut Receipt) -> Result<bool, EngineError> {
-    if write.kind != Kind::Put || write.guarantees.is_conditional() || !write.engine.is_shared() {
+    let guarantees = write.guarantees;
+    if write.kind != Kind::Put || guarantees.is_conditional() || guarantees.is_final || !write.engine.is_shared() {
         return Ok(false);
     }
     write.engine.inner.consult_datacenters(write.name).await?;
     Ok(write.is_stale(&write.engine.inner.inspect_unexpired(write.name, write.props, receipt).await?.0.values.cells))
+}
+
+/// The reason to store for a final refusal, if the stored data has caused the refusal.
+fn final_reason(refusal: Result<&Unmet, &EngineError>) -> Option<Reason> {
+    match refusal {
+        Ok(unmet) => Reason::of(unmet),
+        Err(EngineError::Update(UpdateError::MemberNotPresent(_) | UpdateError::FieldNotPresent(_))) => {
+            Some(Reason::NotPresent)
+        }
+        Err(EngineError::UpdateLimit(_) | EngineError::Object(ObjectError::TooLarge(_))) => Some(Reason::OverLimit),
+        Err(EngineError::Update(_) | EngineError::Object(_)) => Some(Reason::Conflict),
+        Err(_) => None,
+    }
+}
+
+/// Repeats a final refusal.
+#[cold]
+fn refused_before(reason: Reason, conditions: &Conditions) -> Result<Unmet, EngineError> {
+    let fault = match reason {
+        Reason::Invalid => RefusedFor::Invalid,
+        Reason::NotPresent => RefusedFor::NotPresent,
+        Reason::OverLimit => RefusedFor::OverLimit,
+        _ => RefusedFor::Conflict,
+    };
+    reason.unmet(conditions).ok_or_else(|| Cause::RefusedBefore { fault }.error().into())
 }
 
 /// Adds the cells that [`may_have_expired`] needs.

@@ -32,7 +32,29 @@ struct ClaimTurn<'a> {
 /// The memory for a write, without the bytes of its name and value.
 const WRITE_BYTES: usize = 4096;
 
+/// A small object is one row, and each write replaces the whole row. So the store also holds its previous content for a
+/// while.
+fn memory_bytes(brought_bytes: usize, objects: usize) -> usize {
+    brought_bytes.saturating_mul(2).saturating_add(objects * WRITE_BYTES)
+}
+
 impl Inner {
+    /// Like [`bare_permit`](Self::bare_permit), for the objects of a transaction.
+    pub(in crate::engine) async fn joint_permit(
+        &self,
+        names: &[&ObjectName],
+        brought_bytes: usize,
+        patience: Duration,
+    ) -> Result<(Vec<ObjectLock<'_>>, Option<WritePermit>), EngineError> {
+        self.removers.note_client_write();
+        let bytes = memory_bytes(brought_bytes, names.len());
+        let write = match self.store.write_budget() {
+            Some(budget) => Some(budget.acquire_within(bytes, patience).await.map_err(|_| EngineError::Timeout)?),
+            None => None,
+        };
+        Ok((self.locks.lock_all(names.iter().copied(), patience).await?, write))
+    }
+
     /// Waits until the store has memory for a write of this size, and then for the object's lock.
     ///
     /// # Errors
@@ -55,9 +77,7 @@ impl Inner {
         demand: Demand,
     ) -> Result<ObjectPermit<'_>, EngineError> {
         let patience = demand.timeout;
-        // A small object is one row, and each write replaces the whole row. So the store also holds its previous
-        // content for a while.
-        let bytes = brought_bytes.saturating_mul(2).saturating_add(WRITE_BYTES);
+        let bytes = memory_bytes(brought_bytes, 1);
         let write = match self.store.write_budget() {
             Some(budget) => Some(budget.acquire_within(bytes, patience).await.map_err(|_| EngineError::Timeout)?),
             None => None,

@@ -122,7 +122,7 @@ impl Inner {
         Ok(is_written)
     }
 
-    async fn note_written(
+    pub(in crate::engine) async fn note_written(
         &self,
         name: &ObjectName,
         copy: Generation,

@@ -578,6 +578,8 @@ impl StoreBase for CassandraStore {
             expiry_queue: Some(&self.writer.changes.expiry_queue),
             clocks: Some(&self.reader.leases),
             used_keys: Some(self),
+            transactions: None,
+            update_bytes_max: Some(writes::MUTATION_BYTES_MAX),
             change_log: Some(&self.writer.changes),
             disk: None,
             datacenters: self.reader.datacenters.is_some().then_some(self),

@@ -39,7 +39,7 @@ use crate::support::receipt::{Cause, StoreError};
 use crate::support::telemetry::task;
 
 /// The greatest size of one change of a partition, without spacers. This is a quarter of Cassandra's default limit.
-const MUTATION_BYTES_MAX: usize = 4 * 1024 * 1024;
+pub(super) const MUTATION_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The greatest size of the request for it, in which each statement repeats the key of the partition. Cassandra's default
 /// limit is 16 MiB.
 const REQUEST_BYTES_MAX: usize = 15 * 1024 * 1024;

@@ -6,6 +6,8 @@
 // Bytes from the disk are decoded here. They must not cause a panic.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 
+use std::iter::successors;
+
 use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::{decode_varint, encode_varint};
 
@@ -14,7 +16,7 @@ use crate::domain::cell::{Cell, CellKey, Element, FieldName, Path, Payload};
 use crate::domain::context::CausalContext;
 use crate::domain::delta::Delta;
 use crate::domain::dot::{ActorId, Dot, Time};
-use crate::domain::feed::{BucketId, Event, InFeeds};
+use crate::domain::feed::{BucketId, Event, InFeeds, take_name};
 use crate::domain::floor::{Floor, FloorTarget};
 use crate::domain::idempotency::{KeyId, UsedKey};
 use crate::domain::key::{BucketName, ObjectName};
@@ -42,6 +44,9 @@ pub(crate) enum LogEntry {
     /// The removal of idempotency keys.
     ForgottenKeys(Vec<KeyId>),
     TrimmedChanges(Trim),
+    /// The deltas of distinct objects, of which the first may be keyed. A [filler](FILLER) precedes the entry for each
+    /// delta but the last, so that each has a position for its feed.
+    Transaction(Vec<LogEntry>),
 }
 
 /// The deletion of the oldest chunks of a change feed.
@@ -72,6 +77,11 @@ const KEYED: u8 = 9;
 const USED_KEYS: u8 = 10;
 const FORGOTTEN_KEYS: u8 = 11;
 const TRIMMED_CHANGES: u8 = 12;
+/// A byte for the number of entries, and then each entry after its length as a u32. These entries may be compressed, and
+/// have their own bits for feeds.
+const TRANSACTION: u8 = 13;
+/// An entry without any effect.
+pub(super) const FILLER: &[u8] = &[FORGOTTEN_KEYS, 0];
 /// This bit in the first byte of a write to an object says that its change feed has an entry for it.
 const IN_FEED: u8 = 0x80;
 /// The same for the search feed.
@@ -103,6 +113,26 @@ impl LogEntry {
         if let Self::Delta(name, _) | Self::Keyed(_, name, _) = self { Some(name) } else { None }
     }
 
+    /// The idempotency key and the deltas, if the entry changes objects.
+    pub(crate) fn into_deltas(self) -> (Option<UsedKey>, Vec<(ObjectName, Delta)>) {
+        let mut found = None;
+        let delta = |entry| match entry {
+            Self::Delta(name, delta) => Some((name, delta)),
+            Self::Keyed(key, name, delta) => {
+                found = Some(key);
+                Some((name, delta))
+            }
+            _ => None,
+        };
+        let deltas = self.into_parts().into_iter().filter_map(delta).collect();
+        (found, deltas)
+    }
+
+    /// The entries of a transaction, or else this entry.
+    pub(super) fn into_parts(self) -> Vec<Self> {
+        if let Self::Transaction(parts) = self { parts } else { vec![self] }
+    }
+
     /// The time of the write if `actor` has made it, or else zero.
     pub(super) fn time_of(&self, actor: ActorId) -> Time {
         match self {
@@ -129,6 +159,7 @@ impl LogEntry {
         match self {
             Self::Delta(_, delta) | Self::Keyed(_, _, delta) => delta.puts.iter().map(payload_bytes).sum(),
             Self::Record(_, value) => value.as_ref().map_or(0, Bytes::len),
+            Self::Transaction(parts) => parts.iter().map(Self::payload_bytes).sum(),
             Self::Map(_)
             | Self::ClockBound(_)
             | Self::UsedKeys(_)
@@ -183,6 +214,11 @@ impl LogEntry {
                 out.put_u8(MAP);
                 codec::encode_delta(delta, out)?;
             }
+            Self::Transaction(parts) => {
+                let mut encoded = vec![Vec::new(); parts.len()];
+                parts.iter().zip(&mut encoded).try_for_each(|(part, out)| part.encode(out))?;
+                out.extend(joined(encoded));
+            }
         }
         Ok(())
     }
@@ -194,11 +230,21 @@ impl LogEntry {
     pub(crate) fn decode(bytes: Bytes) -> Result<Self, StoreError> {
         let damaged = StoreError::Damaged { what: "log entry" };
         let mut bytes = match bytes.first() {
+            Some(&TRANSACTION) => return Self::decode_transaction(bytes).ok_or(damaged),
             Some(kind) if kind & KIND == COMPRESSED => decompressed(&bytes).ok_or(damaged.clone())?,
             _ => bytes,
         };
         let entry = Self::take(&mut bytes).ok_or(damaged.clone())?;
         if bytes.is_empty() { Ok(entry) } else { Err(damaged) }
+    }
+
+    fn decode_transaction(mut bytes: Bytes) -> Option<Self> {
+        let [_, count] = bytes.try_get_u16().ok()?.to_be_bytes();
+        let parts = take_so_many(&mut bytes, count.into(), |bytes| {
+            let part = take_name(bytes).filter(|part| part.first() != Some(&TRANSACTION))?;
+            Self::decode(part).ok()
+        })?;
+        bytes.is_empty().then_some(Self::Transaction(parts))
     }
 
     fn take(bytes: &mut Bytes) -> Option<Self> {
@@ -236,16 +282,40 @@ impl LogEntry {
     }
 }
 
-/// Notes in an encoded write which feeds have an entry for it.
-pub(super) fn mark_in_feeds(entry: &mut [u8], feeds: InFeeds) {
-    if let Some(kind) = entry.first_mut() {
-        *kind |= (u8::from(feeds.bucket) * IN_FEED) | (u8::from(feeds.search) * IN_SEARCH_FEED);
+/// Joins encoded entries to a transaction. A single entry stays as it is, so that earlier releases can read it.
+pub(super) fn joined(mut parts: Vec<Vec<u8>>) -> Vec<u8> {
+    if parts.len() == 1 {
+        return parts.swap_remove(0);
+    }
+    let mut out = Vec::with_capacity(parts.iter().fold(2, |bytes, part| bytes + 4 + part.len()));
+    out.extend([TRANSACTION, parts.len() as u8]);
+    for part in parts {
+        out.put_u32(part.len() as u32);
+        out.put_slice(&part);
+    }
+    out
+}
+
+/// Where the part of an encoded entry begins that follows the part at `previous`.
+fn next_part(entry: &[u8], previous: Option<usize>) -> Option<usize> {
+    let Some(at) = previous else { return Some(if *entry.first()? == TRANSACTION { 6 } else { 0 }) };
+    Some(at + entry.get(at.checked_sub(4)?..)?.try_get_u32().ok()? as usize + 4)
+}
+
+/// Notes in an encoded entry which feeds have an entry for each of its parts.
+pub(super) fn mark_in_feeds(entry: &mut [u8], of_parts: impl Iterator<Item = InFeeds>) {
+    let mut at = None;
+    for feeds in of_parts {
+        at = next_part(entry, at);
+        if let Some(kind) = at.and_then(|at| entry.get_mut(at)) {
+            *kind |= (u8::from(feeds.bucket) * IN_FEED) | (u8::from(feeds.search) * IN_SEARCH_FEED);
+        }
     }
 }
 
-pub(super) fn in_feeds(entry: &[u8]) -> InFeeds {
-    let has = |bit: u8| entry.first().is_some_and(|kind| kind & bit != 0);
-    InFeeds { bucket: has(IN_FEED), search: has(IN_SEARCH_FEED) }
+pub(super) fn in_feeds(entry: &[u8]) -> impl Iterator<Item = InFeeds> {
+    let kinds = successors(next_part(entry, None), |at| next_part(entry, Some(*at))).map_while(|at| entry.get(at));
+    kinds.map(|kind| InFeeds { bucket: kind & IN_FEED != 0, search: kind & IN_SEARCH_FEED != 0 })
 }
 
 /// Whether a restore from an archive needs an encoded entry. Some tell only of the store that has written them.
@@ -563,6 +633,7 @@ mod tests {
                 name.clone(),
                 Delta { dot, puts: vec![], floors: vec![] },
             ),
+            LogEntry::Transaction(vec![LogEntry::Delta(name.clone(), Delta { dot, puts: vec![], floors: vec![] }); 3]),
             LogEntry::UsedKeys(vec![UsedKey { id: [4; 16], fingerprint: 5, time: Time(6) }; 2]),
             LogEntry::ForgottenKeys(vec![[7; 16], [8; 16]]),
             LogEntry::Delta(name, Delta { dot, puts: vec![], floors: vec![] }),

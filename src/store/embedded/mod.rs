@@ -25,6 +25,7 @@ mod metadata;
 mod objects;
 mod row_key;
 mod row_value;
+mod transactions;
 mod tree;
 
 // Writes, the commit log, and the threads.

@@ -50,6 +50,7 @@ pub(super) fn add_to(
             }
             change::apply(batch, limits, name, found, delta)?;
         }
+        LogEntry::Transaction(_) => return Err(StoreError::failed("each write of a transaction needs its own batch")),
         LogEntry::UsedKeys(keys) => keys.iter().for_each(|key| put_used_key(batch, key)),
         LogEntry::TrimmedChanges(Trim { id, through, chunks }) => {
             let key = row_key::trimmed_changes(id);

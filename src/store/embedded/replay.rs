@@ -68,31 +68,35 @@ pub(super) fn replay(
     let current_actor = || actors::current(&tree.view(), identity?).ok();
     let mut actor = current_actor();
     let is_any_made = retry_deferred(tree, held, limits, &rules, &mut replayed.left_out)?;
-    while let Some((position, entry)) = recovered.next()? {
-        backlog.inspect(|backlog| backlog.replay(position, &entry));
-        let (feeds, entry) = (log_entry::in_feeds(&entry), LogEntry::decode(entry)?);
-        replayed.last_time = replayed.last_time.max(actor.map_or(Time(0), |actor| entry.time_of(actor)));
-        let in_feed = entry.object().filter(|_| feeds.any()).cloned();
-        let event = entry.event();
-        let replaces_actor = matches!(&entry, LogEntry::Record(name, _) if name == ACTOR_GENERATION);
-        if let LogEntry::Record(name, value) = &entry {
-            rules.read_record(name, value.as_ref());
+    while let Some((last, encoded)) = recovered.next()? {
+        backlog.inspect(|backlog| backlog.replay(last, &encoded));
+        let parts = LogEntry::decode(encoded.clone())?.into_parts();
+        let positions = ((last.0 + 1).saturating_sub(parts.len() as u64)..).map(LogPosition);
+        for ((entry, feeds), position) in parts.into_iter().zip(log_entry::in_feeds(&encoded)).zip(positions) {
+            replayed.last_time = replayed.last_time.max(actor.map_or(Time(0), |actor| entry.time_of(actor)));
+            let in_feed = entry.object().filter(|_| feeds.any()).cloned();
+            let event = entry.event();
+            let replaces_actor = matches!(&entry, LogEntry::Record(name, _) if name == ACTOR_GENERATION);
+            if let LogEntry::Record(name, value) = &entry {
+                rules.read_record(name, value.as_ref());
+            }
+            let (mut changes, deferred) = change(tree, entry, position, limits, &rules, &mut replayed.left_out)?;
+            if let Some(name) = in_feed {
+                feeds.entries(&name).for_each(|entry| chunks.add(&entry, event, position, &mut changes));
+            }
+            for (part, entry) in (0..).zip(deferred) {
+                let (key, mut encoded) = (row_key::deferred(position.0, part), Vec::new());
+                entry.encode(&mut encoded)?;
+                changes.rows.insert(key.row.clone(), Some(row_value::encode_record(&key, &encoded)));
+            }
+            tree.write(&active, changes, last);
+            if replaces_actor {
+                actor = current_actor();
+                replayed.last_time = Time(0);
+            }
         }
-        let (mut changes, deferred) = change(tree, entry, position, limits, &rules, &mut replayed.left_out)?;
-        if let Some(name) = in_feed {
-            feeds.entries(&name).for_each(|entry| chunks.add(&entry, event, position, &mut changes));
-        }
-        for (part, entry) in (0..).zip(deferred) {
-            let (key, mut encoded) = (row_key::deferred(position.0, part), Vec::new());
-            entry.encode(&mut encoded)?;
-            changes.rows.insert(key.row.clone(), Some(row_value::encode_record(&key, &encoded)));
-        }
-        tree.write(&active, changes, position);
-        replayed.last = position;
-        if replaces_actor {
-            actor = current_actor();
-            replayed.last_time = Time(0);
-        }
+        replayed.last = last;
+        // A flush never separates the writes of a transaction.
         let memory_use = tree.memory_use(&active);
         if memory_use.size_bytes() >= unflushed_size_bytes_max || memory_use.has_many_bulks() {
             replayed.flush(tree, &mut active, backlog, false)?;

@@ -344,7 +344,7 @@ impl EmbeddedStore {
 
 /// Takes the memory for the plain values that were read. Without it they are dropped, so that a request holds nothing
 /// while it waits. The header does not tell the size of metadata.
-fn afforded<T>(found: Fitting<T>, cells: fn(&T) -> &LiveCells, receipt: &mut Receipt) -> Fitting<T> {
+pub(super) fn afforded<T>(found: Fitting<T>, cells: fn(&T) -> &LiveCells, receipt: &mut Receipt) -> Fitting<T> {
     let found = found?;
     let bytes = values_bytes(cells(&found));
     if receipt.memory.try_take(bytes) { Ok(found) } else { Err(bytes) }
@@ -464,6 +464,7 @@ impl StoreBase for EmbeddedStore {
             expiry_queue: Some(self),
             clocks: Some(self),
             used_keys: Some(self),
+            transactions: Some(self),
             change_log: Some(self),
             disk: Some(self.commits.space()),
             fence: self.fence.as_ref(),

@@ -15,6 +15,7 @@ use super::tree::view::{Range, View};
 use super::{row_key, row_value};
 use crate::domain::dot::Time;
 use crate::domain::idempotency::{KeyId, UsedKey};
+use crate::domain::refusal::Refusal;
 use crate::domain::selection::Selection;
 use crate::store::pacing::{Pacer, slack};
 use crate::store::used_keys::{Attempt, KeyLimits, KeyedWrite, Reserved, UsedKeys};
@@ -84,6 +85,13 @@ impl UsedKeys for EmbeddedStore {
     }
 }
 
+impl EmbeddedStore {
+    /// Keeps the removal of old keys from deleting a row that is about to be replaced.
+    pub(super) fn lock_if_stored(&self, id: &KeyId) -> Result<Option<MutexGuard<'_, ()>>, StoreError> {
+        Ok(find(&self.commits.tree.view(), id)?.map(|_| lock(&self.old_keys)))
+    }
+}
+
 struct FreeKey<'a> {
     store: &'a EmbeddedStore,
     write: KeyedWrite<'a>,
@@ -117,7 +125,8 @@ impl Attempt for FreeKey<'_> {
         Box::pin(self.store.read_and_write(self.write.name, selections, receipt, resolve, write))
     }
 
-    fn commit_alone<'a>(&'a mut self, receipt: &'a mut Receipt) -> StoreFuture<'a, ()> {
+    fn commit_alone<'a>(&'a mut self, refusal: Option<Refusal>, receipt: &'a mut Receipt) -> StoreFuture<'a, ()> {
+        self.write.fingerprint = self.write.stored_fingerprint(refusal);
         Box::pin(async {
             receipt.note(&self.store.commits.watermarks, self.commit(None, |key| LogEntry::UsedKeys(vec![key]))?);
             Ok(())

@@ -72,6 +72,25 @@ causes! {
     Replaced => Unavailable, Known, "this server takes no writes, because its standby was promoted";
     /// The idempotency key of a write was used for another one.
     KeyReused => KeyReused, None, "this idempotency key was used for another request to this object";
+    /// An earlier attempt with the same idempotency key got a final refusal, whose details were not stored.
+    RefusedBefore { fault: RefusedFor } => match fault {
+        RefusedFor::Invalid => Invalid,
+        RefusedFor::OverLimit => OverLimit,
+        RefusedFor::NotPresent | RefusedFor::Conflict => Conflict,
+    }, None,
+        "nothing was written, because an earlier attempt with this idempotency key was refused as final: it " fault "";
+    /// The store cannot change or read several objects atomically.
+    NoTransactions => Conflict, None,
+        "transactions and atomic reads need the embedded store, so nothing was done. With Cassandra, keep related \
+        values in one map, or send the writes with stop_on_failure, an idempotency key and final=true";
+    /// The writes of a transaction together exceed the limits of one update.
+    LargeTransaction { elements_max: usize } => OverLimit, None,
+        "nothing was written, because the transaction is too large: all its writes together are limited to "
+        elements_max " members, fields and metadata entries (update_elements_max), and by update_names_bytes_max";
+    /// A standby is replacing its objects one by one.
+    Resyncing => Unavailable, Known,
+        "this standby is recovering from a gap in the archive, so its objects are from different times: try again \
+        when `ombak status` reports no problem";
     /// It was used during the backup from which the store was restored.
     KeyInDoubt => Conflict, None,
         "this idempotency key was used during the backup that was restored, which may lack its write: read the object";
@@ -155,6 +174,16 @@ words! {
         Milliseconds = "looks like milliseconds",
         Duration = "looks like a duration",
         Other = "is not a valid time",
+    }
+}
+
+words! {
+    /// What was wrong with a refused write.
+    RefusedFor {
+        Invalid = "was invalid for the stored object",
+        NotPresent = "removed a member or field that did not exist",
+        OverLimit = "made the object exceed a limit",
+        Conflict = "conflicted with the stored object",
     }
 }
 

@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use self::watermark::{LogPosition, Watermarks};
 use crate::support::budget::Allowance;
 
-pub(crate) use self::cause::{Cause, DeadlineMistake, ErrorClass, QuorumName};
+pub(crate) use self::cause::{Cause, DeadlineMistake, ErrorClass, QuorumName, RefusedFor};
 pub use self::error::{FailureKind, StoreError};
 
 /// A future that resolves when the outcome of a request is durable. Before that, nobody may learn the outcome. This
@@ -38,6 +38,8 @@ pub struct Receipt {
     is_applied: bool,
     /// Whether an earlier request with the same idempotency key made the change. It is neither cloned nor absorbed.
     is_replayed: bool,
+    /// Whether the request's refusal is stored under its idempotency key. It is neither cloned nor absorbed.
+    pub(crate) has_final_refusal: bool,
     /// Resolves with the latest write. It exists once the receipt was polled.
     told: Option<oneshot::Receiver<Result<(), StoreError>>>,
     /// The memory for what the request has read. It is neither cloned nor absorbed.

@@ -135,6 +135,58 @@ fn stranded_writes_merge_as_concurrent_writes_and_reach_standbys_feeds_and_searc
     }
 }
 
+/// Moves an amount between two maps in a transaction, and returns the status.
+fn transfer(server: &Server, [from, to]: [&str; 2], idempotency_key: Option<&str>, amount: i64) -> u16 {
+    let require = json!([{ "field": "n_counter", "at_least": amount }]);
+    let (bucket_type, to) = to.split_once('/').unwrap_or(("maps", to));
+    let credit = json!({ "bucket_type": bucket_type, "key": to, "update": { "n_counter": amount } });
+    let writes = json!([{ "key": from, "require": require, "update": { "n_counter": -amount } }, credit]);
+    let header = idempotency_key.map(|key| format!("Idempotency-Key: {key}"));
+    let body = json!({ "atomic": true, "writes": writes }).to_string();
+    Client::of(server).send("POST", "/v1/types/maps/buckets/b/write", header.as_deref().as_slice(), &body).0
+}
+
+#[test]
+fn a_stranded_transaction_is_merged_or_skipped_as_a_whole() {
+    let fork = Fork::after(&[], |server| ["a", "b", "replaced"].into_iter().for_each(|it| add(server, it, None, 1000)));
+    let Fork { winner, loser, .. } = &fork;
+    loser.create_type("later", r#"{"datatype":"map"}"#);
+    add(loser, "poor", None, 500);
+    for (accounts, key, amount) in [
+        (["a", "b"], None, 1),
+        (["a", "b"], Some("retried"), 2),
+        (["a", "replaced"], None, 4),
+        (["a", "later/c"], None, 8),
+        (["poor", "b"], Some("declined"), 16),
+        (["a", "b"], Some("last"), 32),
+    ] {
+        assert_eq!(transfer(loser, accounts, key, amount), 200);
+    }
+    assert_eq!(transfer(loser, ["rich", "b"], Some("granted"), 64), 412);
+    add(winner, "rich", None, 64);
+    assert_eq!(transfer(winner, ["rich", "b"], Some("granted"), 64), 200);
+    assert_eq!(transfer(winner, ["a", "b"], Some("retried"), 2), 200);
+    assert_eq!(transfer(winner, ["poor", "b"], Some("declined"), 16), 412);
+    for server in [winner, loser] {
+        Client::of(server).write("PUT", &key("maps", "replaced"), json!({ "value": { "n_counter": 7 } }));
+    }
+    fork.resolve();
+
+    let rest = "skip\tmaps/b\ta\tanother write of its transaction cannot be merged";
+    assert!(text(&fork.merge(&["--dry-run"]).stdout).contains(rest));
+    for _ in 0..2 {
+        fork.expect_skip(rest);
+        let balances = ["a", "b", "replaced", "poor"].map(|name| value(winner, name)["n_counter"].take());
+        assert_eq!(balances, [1000 - 35, 1000 + 35 + 64, 7, 500]);
+        drop(winner.ombak(&["bucket-type", "create", "later", r#"{"props":{"datatype":"map"}}"#]));
+        winner.printed(&["bucket-type", "activate", "later"]);
+    }
+    assert_eq!(Client::of(winner).text("GET", &key("later", "c"), "").0, 404);
+    assert_eq!(transfer(winner, ["a", "b"], Some("last"), 32), 200);
+    assert_eq!(transfer(winner, ["rich", "b"], Some("granted"), 64), 200);
+    assert_eq!(value(winner, "b")["n_counter"], 1000 + 35 + 64);
+}
+
 #[test]
 fn a_retried_write_counts_once_even_after_its_idempotency_key_has_expired() {
     for retention in ["1h", "1s"] {

@@ -23,6 +23,7 @@ mod standby;
 mod storage;
 mod takeover;
 mod timeline;
+mod transactions;
 mod undo;
 
 use std::path::PathBuf;

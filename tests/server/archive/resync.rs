@@ -6,7 +6,7 @@ use serde_json::Value as Json;
 use super::Site;
 use crate::archives::{files, stop, wait_until_shipped};
 use crate::company::noise_text;
-use crate::dumps::{done, members};
+use crate::dumps::{done, expect_refusal, members};
 use crate::gaps::*;
 use crate::requests::{allow_siblings, delete, in_register, map, put, set, update, update_with};
 use crate::support::{Env, Server, http_get, setting, text, wait_until};
@@ -164,8 +164,16 @@ fn a_damaged_base_removes_nothing_beyond_the_damage() {
     assert_eq!(http_get(standby.http.unwrap(), "/buckets/b/keys/earlier", &[]).0, 200);
     assert!(members(&standby, "cut").0.contains(&"~last".into()));
     assert_eq!(members(&standby, "later").0, ["a"]);
+    let read =
+        |server| Client::of(server).text("POST", "/v1/types/sets/buckets/b/get", r#"{"atomic":true,"keys":[]}"#).0;
+    assert_eq!(read(&standby), 503, "its objects are from different times");
+    for (option, name) in [("--to", "dump"), ("--checkpoint", "checkpoint")] {
+        expect_refusal(standby.ombak(&["backup", option, site.path(name).to_str().unwrap()]), "different times");
+        assert!(!site.path(name).exists());
+    }
     std::fs::write(&part, intact).unwrap();
     wait_until_equal(&primary, &standby);
+    wait_until("atomic reads work again", || read(&standby) == 200);
 }
 
 #[test]

@@ -16,13 +16,15 @@ const FAILED: &str = "412 precondition_failed";
 fn conditions_decide_updates_over_http_and_pbc() {
     let (server, path) = (Server::start(), &key("maps", "k"));
     let client = &mut Client::of(&server);
-    let inner = json!({ "n_counter": 5, "r_register": "a", "f_flag": true, "s_set": ["a"], "empty_map": {} });
+    let inner = json!({ "n_counter": 5, "r_register": "a", "price_register": "9.90", "f_flag": true, "s_set": ["a"], "empty_map": {} });
     client.write("PUT", path, json!({ "value": { "m_map": inner } }));
     let cases = [
         ("n_counter", "equals", json!(["5", 4])),
         ("n_counter", "at_least", json!([5, 6])),
         ("n_counter", "at_most", json!([5, 4])),
         ("r_register", "equals", json!(["a", ""])),
+        ("price_register", "at_least", json!([9.9, "9.90000000000000000001"])),
+        ("price_register", "at_most", json!([10, -10])),
         ("f_flag", "equals", json!([true, false])),
         ("s_set", "contains", json!([{ "base64": "YQ==" }, "b"])),
         ("s_set", "lacks", json!(["b".repeat(70_000), "a"])),
@@ -44,6 +46,10 @@ fn conditions_decide_updates_over_http_and_pbc() {
     }
     assert_eq!(client.get(path)["value"]["applied_counter"], 2 * cases.len());
     assert_eq!(client.refused("POST", path, json!({ "require": [{ "field": "no_register", "equals": "" }] })), FAILED);
+    for field in ["r_register", "missing_register"] {
+        let require = json!([{ "field": ["m_map", field], "at_most": 1e99 }]);
+        assert_eq!(client.refused("POST", path, json!({ "require": require })), FAILED);
+    }
 
     server.connect().ask(&allow_siblings("b"));
     let (count, add) = (r#"{"require":[{"at_most":0}],"increment":1}"#, r#"{"require":[{"lacks":1}],"add":1}"#);
@@ -70,6 +76,7 @@ fn malformed_and_excessive_conditions_write_nothing() {
         json!([{ "field": "n_counter", "at_most": 0.5 }]),
         json!([{ "field": "n_counter", "at_least": 0, "at_most": 0 }]),
         json!([{ "field": "n_counter", "lacks": 0 }]),
+        json!([{ "field": "r_register", "at_least": "ten" }]),
         json!([{ "field": ["s_set", "n_counter"], "equals": 0 }]),
         json!([{ "field": vec!["m_map"; 65], "exists": false }]),
     ] {
@@ -95,6 +102,151 @@ fn a_retry_must_have_the_same_conditions_but_does_not_check_them() {
     assert_eq!([true, false, false, true].map(create), [412, 204, 204, 422]);
     assert_eq!(["a", "b"].map(|id| send("POST", id, json!({}))), [422, 204]);
     assert_eq!(send("PUT", "b", json!({ "value": {} })), 422);
+}
+
+#[test]
+fn a_delete_checks_its_conditions() {
+    let server = Server::start();
+    let client = &mut Client::of(&server);
+    let path = &key("maps", "lease");
+    let owned_by = |owner: &str| json!([{ "field": "owner_register", "equals": owner }]);
+    let delete = |client: &mut Client, way: usize, owner: &str| match way {
+        0 => client.text("DELETE", path, &json!({ "require": owned_by(owner) }).to_string()).0 == 204,
+        1 => {
+            let writes = json!({ "writes": [{ "key": "lease", "delete": true, "require": owned_by(owner) }] });
+            batch(client, "", None, &writes) == [204]
+        }
+        _ => {
+            let body = json!({ "delete": true, "require": owned_by(owner) }).to_string();
+            server.ombak(&["update", "maps/b", "lease", &body]).status.success()
+        }
+    };
+    for way in 0..3 {
+        client.write("POST", path, json!({ "update": { "owner_register": "ann" } }));
+        assert!(!delete(client, way, "bob"));
+        assert_eq!(client.get(path)["value"]["owner_register"], "ann");
+        assert_eq!([(); 2].map(|()| delete(client, way, "ann")), [true, false]);
+        assert_eq!(client.text("GET", path, "").0, 404);
+    }
+    let exists = json!({ "require": [{ "exists": true }] });
+    assert_eq!(client.refused("DELETE", &key("default", "k"), exists), "409 wrong_type");
+}
+
+/// Returns the status of each write.
+fn batch(client: &mut Client, query: &str, idempotency_key: Option<&str>, body: &Json) -> Vec<u64> {
+    let header = idempotency_key.map(|key| format!("Idempotency-Key: {key}"));
+    let path = format!("/v1/types/maps/buckets/b/write{query}");
+    let (status, body, _) = client.send("POST", &path, header.as_deref().as_slice(), &body.to_string());
+    assert_eq!(status, 200, "{body}");
+    super::shop::statuses(&serde_json::from_str(&body).unwrap())
+}
+
+fn debit(amount: i64) -> Json {
+    let require = json!([{ "field": "n_counter", "at_least": amount }]);
+    json!({ "key": "ann", "require": require, "update": { "n_counter": -amount } })
+}
+
+#[test]
+fn an_ordered_batch_with_an_invalid_write_applies_none() {
+    let server = Server::start_with(&[("OMBAK_OBJECT_SIZE_BYTES_MAX", "1000"), ("OMBAK_MEMBER_SIZE_BYTES_MAX", "5")]);
+    server.printed(&["props", "set", "maps/b", r#"{"props":{"expire_at_field":"until_register"}}"#]);
+    let client = &mut Client::of(&server);
+    client.write("POST", &key("maps", "ann"), json!({ "update": { "n_counter": 100 } }));
+    for (credit, status) in [
+        (json!({ "key": "bob", "update": { "n_counter": 30.5 } }), 422),
+        (json!({ "key": "bob", "update": { "n_counter": null } }), 422),
+        (json!({ "key": "bob", "update": { "n": 30 } }), 422),
+        (json!({ "key": "bob", "updates": { "n_counter": 30 } }), 422),
+        (json!({ "key": "", "update": { "n_counter": 30 } }), 422),
+        (json!({ "key": "bob", "update": { "until_register": 1_900_000_000_000_u64 } }), 422),
+        (json!({ "key": "bob", "update": { "s_set": { "add": "too long" } } }), 413),
+        (json!({ "key": "bob", "require": [{ "at_least": 1 }] }), 422),
+        (json!({ "key": "bob", "remove": "s_set", "context": "AAAA" }), 422),
+        (json!({ "key": "bob", "if_match": "unquoted" }), 400),
+        (json!({ "key": "bob", "bucket": "other" }), 422),
+    ] {
+        let body = json!({ "stop_on_failure": true, "writes": [debit(30), credit, debit(1)] });
+        assert_eq!(batch(client, "", Some("1"), &body), [424, status, 424], "{credit}");
+    }
+    if !cluster_env().is_empty() {
+        let credit = json!({ "key": "bob", "update": { "r_register": "v".repeat(5 << 20) } });
+        let body = json!({ "stop_on_failure": true, "writes": [debit(30), credit] });
+        assert_eq!(batch(client, "", None, &body), [424, 413]);
+    }
+    assert_eq!(client.get(&key("maps", "ann"))["value"]["n_counter"], 100);
+
+    let puts = json!({ "stop_on_failure": true, "writes": [{ "key": "a", "value": "v" }, { "key": "b", "value": "v".repeat(1001) }] });
+    let results = client.text("POST", "/v1/types/default/buckets/b/write", &puts.to_string()).1;
+    assert!(results.contains("413") && client.text("GET", &key("default", "a"), "").0 == 404, "{results}");
+}
+
+#[test]
+fn the_retry_of_an_ordered_batch_succeeds_although_a_write_has_become_invalid() {
+    let server = Server::start();
+    let client = &mut Client::of(&server);
+    let writes = ["ann", "bob"].map(|key| json!({ "key": key, "update": { format!("{key}_register"): "x" } }));
+    let body = json!({ "stop_on_failure": true, "writes": writes });
+    assert_eq!(batch(client, "", Some("1"), &body), [204, 204]);
+    server.printed(&["props", "set", "maps/b", r#"{"props":{"expire_at_field":"bob_register"}}"#]);
+    assert_eq!(["1", "2"].map(|id| batch(client, "", Some(id), &body)), [[204, 204], [424, 422]]);
+}
+
+#[test]
+fn a_final_refusal_holds_for_every_attempt() {
+    let server = Server::start();
+    let client = &mut Client::of(&server);
+    let path = &key("maps", "ann");
+    let enough = json!([{ "field": "n_counter", "at_least": 0 }, { "field": "n_counter", "at_least": 30 }]);
+    let singles = [
+        ("POST", None, json!({ "require": enough, "update": { "n_counter": -30 } })),
+        ("DELETE", None, json!({ "require": enough })),
+        ("PUT", Some("If-Match: *"), json!({ "value": {} })),
+        ("POST", None, json!({ "remove": "n_counter" })),
+    ];
+    let send_all = |client: &mut Client, query: &str| -> Vec<_> {
+        let send = |(id, (method, header, body)): (usize, &(&str, Option<&str>, Json))| {
+            let id = format!("Idempotency-Key: {id}");
+            let headers: Vec<_> = header.iter().copied().chain([&*id]).collect();
+            let (status, body, _) = client.send(method, &format!("{path}{query}"), &headers, &body.to_string());
+            let mut problem: Json = serde_json::from_str(&body).unwrap_or_default();
+            // Only a failed condition keeps its detail.
+            problem["detail"] = if status == 412 { problem["detail"].take() } else { Json::Null };
+            (status, problem)
+        };
+        singles.iter().enumerate().map(send).collect()
+    };
+    let credit = json!({ "key": "bob", "update": { "n_counter": 30 } });
+    let transfer = json!({ "stop_on_failure": true, "writes": [debit(30), credit] });
+    let unordered = json!({ "writes": [debit(30), { "key": "ann", "update": { "seen_counter": 1 } }] });
+
+    let refusals = send_all(client, "?final=true");
+    assert_eq!(refusals.iter().map(|(status, _)| *status).collect::<Vec<_>>(), [412, 412, 412, 409]);
+    assert_eq!(batch(client, "?final=true", Some("transfer"), &transfer), [412, 424]);
+    assert_eq!(batch(client, "", Some("open"), &transfer), [412, 424]);
+    assert_eq!(batch(client, "?final=true", Some("unordered"), &unordered), [412, 204]);
+    client.write("POST", path, json!({ "update": { "n_counter": 100 } }));
+    for query in ["?final=true", ""] {
+        assert_eq!(send_all(client, query), refusals);
+        assert_eq!(batch(client, query, Some("transfer"), &transfer), [412, 424]);
+        assert_eq!(batch(client, query, Some("unordered"), &unordered), [412, 204]);
+    }
+    assert_eq!(batch(client, "", Some("open"), &transfer), [204, 204]);
+    assert_eq!(client.get(path)["value"], json!({ "n_counter": 70, "seen_counter": 1 }));
+    assert_eq!(client.send("POST", path, &["Idempotency-Key: 0"], "{}").0, 422);
+    assert_eq!(client.refused("POST", &format!("{path}?final=true"), "{}"), "400 malformed");
+}
+
+#[test]
+fn only_the_embedded_store_has_transactions() {
+    let server = Server::start();
+    let client = &mut Client::of(&server);
+    let write = json!({ "atomic": true, "writes": [{ "key": "k", "update": { "n_counter": 1 } }] });
+    for (route, body) in [("write", write), ("get", json!({ "atomic": true, "keys": ["k"] }))] {
+        let (status, body) = client.text("POST", &format!("/v1/types/maps/buckets/b/{route}"), &body.to_string());
+        let expected = if cluster_env().is_empty() { (200, false) } else { (409, true) };
+        assert_eq!((status, body.contains("keep related values in one map")), expected, "{body}");
+    }
+    assert_eq!(client.text("GET", &key("maps", "k"), "").0, if cluster_env().is_empty() { 200 } else { 404 });
 }
 
 #[test]

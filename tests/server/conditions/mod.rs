@@ -1,7 +1,9 @@
 //! Conditions on fields, and writes of whole maps.
 
 mod any_store;
+mod serializability;
 mod shop;
+mod transactions;
 
 use serde_json::json;
 

@@ -6,6 +6,7 @@ use ombak::message::Reply;
 
 use crate::requests::{counter, get, put, update};
 use crate::support::{Connection, Server, broken_pipe, http_get, text};
+use crate::v1::{Client, key};
 
 pub(super) const MIB: usize = 1024 * 1024;
 
@@ -64,6 +65,10 @@ fn a_full_disk_makes_the_store_read_only_until_there_is_room() {
     let mut other = server.connect();
     assert_eq!(other.refused(&update("counters", "c", counter(1))), refusal);
     other.expect_alive();
+    let transaction = r#"{"atomic": true, "writes": [{"key": "a", "increment": 1}, {"key": "b", "increment": 1}]}"#;
+    let client = &mut Client::of(&server);
+    assert_eq!(client.refused("POST", "/v1/types/counters/buckets/b/write", transaction), "503 unavailable");
+    assert_eq!(client.refused("GET", &key("counters", "a"), ""), "404 not_found");
     for number in [0, acknowledged - 1] {
         match other.ask(&get("default", "b", &number.to_string())) {
             Reply::Get(reply) => assert_eq!(reply.content[0].value, value(number)),

@@ -112,6 +112,25 @@ const KINDS: &[Kind] = &[
             }
         },
     },
+    Kind {
+        writes_per_key: COUNTER_DIGITS,
+        write: |place, key, index| {
+            let amount = 1_i64 << (2 * index);
+            let writes = [("debits", -amount), ("credits", amount)]
+                .map(|(side, amount)| json!({ "key": format!("{side}-{key}"), "increment": amount }));
+            let body = json!({ "atomic": true, "writes": writes });
+            sales::write(place, "POST", "/v1/types/counters/buckets/b/write", &body).map(drop)
+        },
+        read: |client, key| {
+            let mut read = |side| fetched(client, "counters", &format!("{side}-{key}")).map(|it| it.counter_value());
+            // A standby may apply a transaction between two reads.
+            let [before, debits, credits] = [read("credits")?, read("debits")?, read("credits")?];
+            assert!((before..=credits).contains(&-debits), "transaction {key} is applied in part");
+            let indexes: Vec<_> = (0..COUNTER_DIGITS).filter(|index| (credits >> (2 * index)) & 1 == 1).collect();
+            assert_eq!(credits, indexes.iter().map(|index| 1_i64 << (2 * index)).sum::<i64>(), "{key} was repeated");
+            Ok(indexes)
+        },
+    },
 ];
 
 /// Releases up to 0.3.0 support only the first four kinds.

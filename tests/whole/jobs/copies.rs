@@ -11,7 +11,7 @@ use serde_json::Value as Json;
 use tempfile::TempDir;
 
 use super::health::Metrics;
-use super::removals;
+use super::{removals, transactions};
 use crate::clients::{self, Outcome, json};
 use crate::ledger::{Ledger, Window};
 use crate::model::Value;
@@ -62,7 +62,10 @@ impl<'a> Copy<'a> {
             window.is_ageing = true;
             clients::compare_all(place, ledger, window);
         }
-        self.whole.inspect(|round| removals::check_copy(round, place));
+        if let Some(round) = self.whole {
+            removals::check_copy(round, place);
+            transactions::check_copy(place);
+        }
     }
 
     fn compare_lines(&mut self) {

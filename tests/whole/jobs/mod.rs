@@ -18,6 +18,7 @@ pub mod removals;
 pub mod sales;
 pub mod search;
 pub mod space;
+pub mod transactions;
 pub mod watches;
 
 use std::thread;

@@ -54,7 +54,9 @@ impl Sequence {
             return (Err(Problem::new(*code, detail)), Receipt::default());
         }
         let mut outcome = write(step.key.clone()).await;
-        let Some(problem) = failure(&outcome).filter(|_| !step.is_last && !self.stops_on_failure) else {
+        // A final refusal has used the key, as a placeholder would.
+        let needs_placeholder = !step.is_last && !self.stops_on_failure && !outcome.1.has_final_refusal;
+        let Some(problem) = failure(&outcome).filter(|_| needs_placeholder) else {
             return outcome;
         };
         let was_used = problem.code() == Code::KEY_REUSED;
@@ -65,7 +67,7 @@ impl Sequence {
                 // A concurrent retry may have applied this write after it was rejected here.
                 Err(problem) if problem.code() == Code::KEY_REUSED && !was_used => {
                     outcome = write(step.key.clone()).await;
-                    if failure(&outcome).is_some() {
+                    if failure(&outcome).is_some() && !outcome.1.has_final_refusal {
                         self.refuse_rest(&problem);
                     }
                 }

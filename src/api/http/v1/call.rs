@@ -11,6 +11,7 @@ use super::endpoints::Need;
 use super::feed_turns::FeedTurns;
 use super::parameters::Parameters;
 use crate::api::http::bom::without_bom;
+use crate::api::http::completion::Completion;
 use crate::api::http::exchange::Exchange;
 use crate::api::http::problem::{Code, Problem};
 use crate::api::http::response::{self, JSON, Response};
@@ -37,6 +38,8 @@ pub(in crate::api::http) struct V1 {
     pub(in crate::api::http) shared: Arc<Shared>,
     /// Ends watches when the server stops.
     pub(in crate::api::http) stopping: CancellationToken,
+    /// Set if the request may be a batch of writes.
+    pub(in crate::api::http) completion: Option<Arc<Completion>>,
 }
 
 /// A request that its client may make.

@@ -4,8 +4,8 @@ use hyper::Method;
 
 use super::parameters::Parameter::{
     self, After, AfterField, Consistent, Context, DefaultField, Documents, Etags, Events, Facet, FacetLimit, Field,
-    Filter, From, IgnoreAbsent, Limit, LimitOrZero, Prefix, Query, ReturnBody, Since, Sort, Start, StoredFields, Term,
-    To, ValueBytesMax, Values, Wait,
+    Filter, Final, From, IgnoreAbsent, Limit, LimitOrZero, Prefix, Query, ReturnBody, Since, Sort, Start, StoredFields,
+    Term, To, ValueBytesMax, Values, Wait,
 };
 use crate::security::Permission;
 
@@ -223,7 +223,7 @@ pub(super) static ENDPOINTS: [Endpoint; 22] = [
         parameters: &[ValueBytesMax, Etags, Documents],
         body: Some("GetMany"),
         answer: Some("Objects"),
-        summary: "Read multiple objects; the result is not a consistent snapshot across keys",
+        summary: "Read multiple objects, independently or as one snapshot",
     },
     Endpoint {
         action: Action::WriteMany,
@@ -231,10 +231,10 @@ pub(super) static ENDPOINTS: [Endpoint; 22] = [
         method: Method::POST,
         path: "/v1/types/{type}/buckets/{bucket}/write",
         need: Need::AnyWrite,
-        parameters: &[ReturnBody, IgnoreAbsent, ValueBytesMax, Etags, Documents],
+        parameters: &[ReturnBody, IgnoreAbsent, Final, ValueBytesMax, Etags, Documents],
         body: Some("WriteMany"),
         answer: Some("Results"),
-        summary: "Write multiple objects; each write succeeds or fails independently",
+        summary: "Write multiple objects, independently, in order or as a transaction",
     },
     Endpoint {
         action: Action::Get,
@@ -253,7 +253,7 @@ pub(super) static ENDPOINTS: [Endpoint; 22] = [
         method: Method::PUT,
         path: of_key!(""),
         need: Need::OnBucket(Permission::PUT),
-        parameters: &[ReturnBody, Documents],
+        parameters: &[ReturnBody, Final, Documents],
         body: Some("Put"),
         answer: Some("Object"),
         summary: "Store a plain value or replace a map; send the context from an earlier read to replace what was read",
@@ -264,7 +264,7 @@ pub(super) static ENDPOINTS: [Endpoint; 22] = [
         method: Method::POST,
         path: of_key!(""),
         need: Need::OnBucket(Permission::PUT),
-        parameters: &[ReturnBody, IgnoreAbsent],
+        parameters: &[ReturnBody, IgnoreAbsent, Final],
         body: Some("Update"),
         answer: Some("Object"),
         summary: "Update a counter, set, gset, hll or map",
@@ -275,7 +275,7 @@ pub(super) static ENDPOINTS: [Endpoint; 22] = [
         method: Method::DELETE,
         path: of_key!(""),
         need: Need::OnBucket(Permission::DELETE),
-        parameters: &[Context],
+        parameters: &[Context, Final],
         body: Some("Delete"),
         answer: None,
         summary: "Delete an object",

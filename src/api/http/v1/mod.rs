@@ -1,6 +1,8 @@
 //! Ombak's own API: JSON under `/v1`. `endpoints` has the table from which the router, the checks and the OpenAPI
 //! document are made.
 
+mod batch_items;
+mod batch_results;
 mod batch_retries;
 mod batches;
 mod call;
@@ -20,6 +22,7 @@ mod schemas;
 mod search;
 mod search_problems;
 mod status;
+mod transactions;
 mod values;
 mod watch;
 mod writes;
@@ -108,7 +111,12 @@ impl V1 {
         }
         let parameters = Parameters::read(head, endpoint.parameters)?;
         let asked = if endpoint.writes() { headers::of_write(head)? } else { headers::of_read(head) };
-        let guarantees = &Guarantees { ignores_absent: parameters.ignores_absent, infers_context: true, ..asked };
+        let guarantees = &Guarantees {
+            ignores_absent: parameters.ignores_absent,
+            is_final: parameters.is_final,
+            infers_context: true,
+            ..asked
+        };
         if !endpoint.is_of_server() {
             exchange.admit().await;
         }

@@ -103,7 +103,7 @@ async fn write(write: Write, mut call: Call<'_, '_>) -> Result<Response, Problem
         Write::Delete(_) => without_bom(call.exchange.body().await?)?,
         _ => call.json_body().await?,
     };
-    let guarantees = &Guarantees { returns_object: call.parameters.returns_body, ..call.guarantees.clone() };
+    let guarantees = Guarantees { returns_object: call.parameters.returns_body, ..call.guarantees.clone() };
     let updated = write.make(&call.api.shared, &call.access, call.name, &body, guarantees, call.receipt).await?;
     drop(body);
     if !call.parameters.returns_body {

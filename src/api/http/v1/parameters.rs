@@ -37,6 +37,7 @@ pub(super) enum Parameter {
     Etags,
     Documents,
     IgnoreAbsent,
+    Final,
     Term,
     From,
     To,
@@ -68,6 +69,7 @@ impl Parameter {
             Self::Etags => "etags",
             Self::Documents => "json",
             Self::IgnoreAbsent => "ignore_absent",
+            Self::Final => "final",
             Self::Term => "term",
             Self::From => "from",
             Self::To => "to",
@@ -131,6 +133,11 @@ impl Parameter {
                 "Ignore attempts to remove a field or member that does not exist. By default, such a \
                      request fails unless it has a context.",
             ),
+            Self::Final => (
+                switch,
+                "If the write is refused because of the stored data, refuse every other attempt with its idempotency \
+                 key too.",
+            ),
             Self::Term => (text, "Match exactly this term. Required unless `from` and `to` are given."),
             Self::From => (text, "The first term of a range."),
             Self::To => (text, "The last term of a range."),
@@ -184,6 +191,7 @@ pub(super) struct Parameters {
     pub(super) etags: bool,
     pub(super) documents: bool,
     pub(super) ignores_absent: bool,
+    pub(super) is_final: bool,
     pub(super) term: Option<Bytes>,
     pub(super) from: Option<Bytes>,
     pub(super) to: Option<Bytes>,
@@ -246,6 +254,7 @@ impl Parameters {
                 Parameter::Etags => read.etags = switch()?,
                 Parameter::Documents => read.documents = switch()?,
                 Parameter::IgnoreAbsent => read.ignores_absent = switch()?,
+                Parameter::Final => read.is_final = switch()?,
                 Parameter::Term => read.term = Some(value.clone()),
                 Parameter::From => read.from = Some(value.clone()),
                 Parameter::Since => read.since = Some(value.clone()),

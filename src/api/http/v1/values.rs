@@ -15,7 +15,7 @@ use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::Kind;
 use crate::domain::key::ObjectName;
 use crate::domain::object_size::content_bytes;
-use crate::engine::{Engine, EngineError, ExpiringView, UpdatedObject, decode_aside};
+use crate::engine::{Engine, EngineError, ExpiringView, ReadView, UpdatedObject, decode_aside};
 use crate::support::join::join_all;
 use crate::support::receipt::{Receipt, StoreError};
 
@@ -92,6 +92,50 @@ impl Values {
                 _ => return values,
             }
         }
+    }
+
+    /// Like [`read`](Self::read), for objects of any buckets as they were at one moment.
+    pub(super) async fn read_atomically(
+        Call { api, engine, name, parameters, receipt, .. }: &mut Call<'_, '_>,
+        names: &[ObjectName],
+        bytes_max: usize,
+    ) -> Result<Self, Problem> {
+        loop {
+            let view = engine.read_view(names, receipt).await?;
+            receipt.memory.begin_restartable();
+            let values = Self::read_in(&api.shared, (name, parameters), &view, names, bytes_max, receipt).await;
+            drop(view);
+            match receipt.memory.end_restartable() {
+                Some(bytes) if values.is_err() => receipt.memory.restart(bytes).await.map_err(EngineError::from)?,
+                _ => return values,
+            }
+        }
+    }
+
+    pub(super) async fn read_in(
+        shared: &Shared,
+        (place, asked): (&ObjectName, &Parameters),
+        view: &ReadView<'_>,
+        names: &[ObjectName],
+        bytes_max: usize,
+        receipt: &mut Receipt,
+    ) -> Result<Self, Problem> {
+        let engine = &shared.engine;
+        let mut values = Self::new(shared, (place, asked))?;
+        for name in names {
+            if values.count > 0 && values.read_bytes() >= bytes_max.min(shared.service.reply_size_bytes_max) {
+                break;
+            }
+            values.data_type = engine.content_data_type(name)?;
+            let mut value = values.sink();
+            let object = view.get(name, values.value_bytes_max, &mut value, receipt).await;
+            values.push(engine, (name, asked), object, value, receipt).await?;
+            receipt.memory.recount();
+            engine.afford(values.json.len(), receipt).await?;
+            tokio::task::consume_budget().await;
+        }
+        values.json.push(b']');
+        Ok(values)
     }
 
     pub(super) async fn read_once(

@@ -8,7 +8,6 @@ use super::call::{Shared, require, text};
 use super::endpoints::READ;
 use crate::api::http::problem::{Code, Problem};
 use crate::api::json::operation::{Parser, TERMS_MAX, check_elements, take_member};
-use crate::api::json::raw::Raw;
 use crate::api::json::{Dialect, condition, content, literal, shape};
 use crate::domain::content::Content;
 use crate::domain::context::ObjectIdentity;
@@ -20,15 +19,17 @@ use crate::domain::object::PutCondition;
 use crate::domain::part::{PartContext, is_part_context};
 use crate::domain::precondition::Unmet;
 use crate::engine::{
-    DataTypeBucket, DeleteRequest, EngineError, Guarantees, PutRequest, ReadOptions, Update, UpdateGuarantees,
-    UpdateOutcome, UpdatedObject, WriteOptions, decode_aside, text_elements,
+    Action, DataTypeBucket, DeleteRequest, EngineError, Guarantees, PutRequest, ReadOptions, Update, UpdateGuarantees,
+    UpdateOutcome, UpdatedObject, WriteOptions, WriteRequest, decode_aside, text_elements,
 };
 use crate::security::Access;
 use crate::support::erlang::json::Object;
 use crate::support::receipt::Receipt;
 
-/// The body of a delete has three terms. A few more give a better error than their number.
-const DELETE_TERMS_MAX: usize = 1000;
+/// This is more than the most conditions on the deepest fields need.
+const CONDITIONS_TERMS_MAX: usize = 30_000;
+
+const NO_FIELDS: &str = "`require` needs a bucket with a data type: for a plain object, use an entity tag";
 
 const CONTEXT_REQUIRED: &str = "replacing an object in a strongly consistent bucket requires a context: read the \
                                 object, then send its `context` in the body or its ETag in If-Match";
@@ -43,6 +44,7 @@ pub(super) enum Write {
     Replace(DataTypeBucket, DataType),
     /// The context is that of the query.
     Delete(Option<Bytes>),
+    Check,
 }
 
 impl Write {
@@ -75,62 +77,81 @@ impl Write {
         check_name(name).map(|()| Self::Update(bucket, data_type))
     }
 
+    pub(super) fn check(name: &ObjectName) -> Result<Self, Problem> {
+        check_name(name).map(|()| Self::Check)
+    }
+
     /// Returns the object if the guarantees ask for it and this request updated a data type.
     pub(super) async fn make(
         self,
-        Shared { engine, service, .. }: &Shared,
+        shared: &Shared,
         access: &Access,
         name: &ObjectName,
         body: &[u8],
-        guarantees: &Guarantees,
+        guarantees: Guarantees,
         receipt: &mut Receipt,
     ) -> Result<Option<UpdatedObject>, Problem> {
-        let parser = Parser { dialect: Dialect::Web, terms_max: TERMS_MAX, map_depth_max: service.map_depth_max };
-        let _turn = engine.turn_to_decode(text_elements(body)).await?;
-        let replaces_value = matches!(self, Self::Replace(..));
-        let made = match self {
-            Self::Put => {
-                let request = decode_aside(body.len(), || read_put(&parser, body))?;
-                let has_context = request.context.is_some();
-                match engine.put_with(name, request, guarantees, None, receipt).await?.into_result() {
-                    Err(Unmet::Stale) if !has_context => return Err(Problem::new(Code::CONFLICT, CONTEXT_REQUIRED)),
-                    made => made.map(drop),
-                }
-            }
-            Self::Update(bucket, data_type) | Self::Replace(bucket, data_type) => {
-                let mut expires_at = None;
-                let (update, conditions) = decode_aside(body.len(), || {
-                    check_elements(body, engine.update_elements_max()).map_err(EngineError::from)?;
-                    if replaces_value {
-                        read_replacement(&parser, body, &mut expires_at)
-                    } else {
-                        read_update(&parser, data_type, name, body)
-                    }
-                })?;
-                if !conditions.is_empty() {
-                    require(access, READ, name)?;
-                }
-                let guarantees = &UpdateGuarantees {
-                    write: guarantees.clone(),
-                    conditions,
-                    replaces_value,
-                    expires_at,
-                    checks_dotted_names: true,
-                };
-                match engine.update_with(name, &bucket, update, guarantees, None, receipt).await? {
-                    UpdateOutcome::AppliedAndOpened(object) => return Ok(Some(object)),
-                    outcome => outcome.into_result().map(drop),
-                }
-            }
-            Self::Delete(context) => {
-                let request = decode_aside(body.len(), || read_delete(&parser, body, context))?;
-                engine.delete_with(name, request, guarantees, receipt).await?.into_result().map(drop)
-            }
-        };
-        match made {
-            Ok(()) | Err(Unmet::Missing(_)) => Ok(None),
-            Err(unmet) => Err(unmet.into()),
+        let _turn = shared.engine.turn_to_decode(text_elements(body)).await?;
+        let request = self.parse(shared, access, name, body, guarantees)?;
+        let lacks_context = lacks_context(&request);
+        match shared.engine.write(name, request, receipt).await? {
+            UpdateOutcome::AppliedAndOpened(object) => Ok(Some(object)),
+            UpdateOutcome::Unmet(Unmet::Missing(_)) => Ok(None),
+            UpdateOutcome::Unmet(unmet) => Err(refusal(unmet, lacks_context)),
+            UpdateOutcome::Applied | UpdateOutcome::AppliedAndRead(_) => Ok(None),
         }
+    }
+
+    /// The caller holds a [turn](crate::engine::Engine::turn_to_decode) for the body.
+    pub(super) fn parse(
+        self,
+        shared @ Shared { engine, service, .. }: &Shared,
+        access: &Access,
+        name: &ObjectName,
+        body: &[u8],
+        guarantees: Guarantees,
+    ) -> Result<WriteRequest, Problem> {
+        if guarantees.is_final && guarantees.idempotency_key.is_none() {
+            return Err(Problem::new(Code::MALFORMED, "final=true requires an idempotency key"));
+        }
+        let parser = Parser { dialect: Dialect::Web, terms_max: TERMS_MAX, map_depth_max: service.map_depth_max };
+        let replaces_value = matches!(self, Self::Replace(..));
+        let mut expires_at = None;
+        let (action, conditions) = decode_aside(body.len(), || {
+            Ok::<_, Problem>(match self {
+                Self::Put => (Action::Put(read_put(&parser, body)?), Conditions::default()),
+                Self::Update(bucket, data_type) | Self::Replace(bucket, data_type) => {
+                    check_elements(body, engine.update_elements_max()).map_err(EngineError::from)?;
+                    let (update, conditions) = match replaces_value {
+                        true => read_replacement(&parser, body, &mut expires_at)?,
+                        false => read_update(&parser, data_type, name, body)?,
+                    };
+                    (Action::Update(bucket, update), conditions)
+                }
+                Self::Delete(context) => {
+                    let (in_body, conditions) = read_conditions(shared, name, &parser, body)?;
+                    (Action::Delete(delete(context, in_body)?), conditions)
+                }
+                Self::Check => (Action::Check, read_conditions(shared, name, &parser, body)?.1),
+            })
+        })?;
+        if !conditions.is_empty() {
+            require(access, READ, name)?;
+        }
+        let guarantees =
+            UpdateGuarantees { write: guarantees, conditions, replaces_value, expires_at, checks_dotted_names: true };
+        Ok(WriteRequest { action, guarantees })
+    }
+}
+
+pub(super) fn lacks_context(request: &WriteRequest) -> bool {
+    matches!(&request.action, Action::Put(put) if put.context.is_none())
+}
+
+pub(super) fn refusal(unmet: Unmet, lacks_context: bool) -> Problem {
+    match unmet {
+        Unmet::Stale if lacks_context => Problem::new(Code::CONFLICT, CONTEXT_REQUIRED),
+        unmet => unmet.into(),
     }
 }
 
@@ -197,19 +218,34 @@ fn read_replacement(
     Ok((Update { operation: Operation::Map(map), context, options: WriteOptions::default() }, conditions))
 }
 
-fn read_delete(parser: &Parser, body: &[u8], mut context: Option<Bytes>) -> Result<DeleteRequest, Problem> {
-    if !matches!(body.trim_ascii(), b"" | b"null") {
-        let parser = Parser { terms_max: DELETE_TERMS_MAX, ..*parser };
-        let (rest, in_body) = parser.term_and_context(Raw::new(text(body)?)?.text(), false)?;
-        shape::members(&rest, |_, _| {
-            Err("is unknown: the body of a delete may contain only a single `context`".into())
-        })?;
-        if context.is_some() && in_body.is_some() && context != in_body {
-            return Err(Problem::new(Code::INVALID, "the query string and the body contain different contexts"));
-        }
-        context = context.or(in_body);
+/// Reads the body of a delete or a check, which has at most a context and conditions.
+fn read_conditions(
+    shared: &Shared,
+    name: &ObjectName,
+    parser: &Parser,
+    body: &[u8],
+) -> Result<(Option<Bytes>, Conditions), Problem> {
+    if matches!(body.trim_ascii(), b"" | b"null") {
+        return Ok(Default::default());
     }
-    let context = of_whole_object(context)?;
+    let (mut rest, context) = Parser { terms_max: CONDITIONS_TERMS_MAX, ..*parser }.body(text(body)?)?;
+    let mut conditions = Conditions::default();
+    if Object::of(&rest).is_some_and(|rest| rest.get("require").is_some()) {
+        let bucket = shared.engine.data_type_bucket(&name.bucket)?;
+        let data_type = bucket.check_siblings().and(bucket.data_type());
+        conditions = condition::take(&mut rest, data_type.map_err(|_| Problem::new(Code::WRONG_TYPE, NO_FIELDS))?)?;
+    }
+    shape::members(&rest, |_, _| {
+        Err("is unknown or repeated: the body of a delete may contain only `context` and `require`".into())
+    })?;
+    Ok((context, conditions))
+}
+
+fn delete(in_query: Option<Bytes>, in_body: Option<Bytes>) -> Result<DeleteRequest, Problem> {
+    if in_query.is_some() && in_body.is_some() && in_query != in_body {
+        return Err(Problem::new(Code::INVALID, "the query string and the body contain different contexts"));
+    }
+    let context = of_whole_object(in_query.or(in_body))?;
     Ok(DeleteRequest { context, rw: None, read: ReadOptions::default(), write: WriteOptions::default() })
 }
 

@@ -49,28 +49,30 @@ impl Client {
         Ok(DataTypeReply { data_type, key: None, value, context: reply.context })
     }
 
-    /// Updates a data type. `operation` replaces the one in the request.
+    /// Updates a data type. `operation` replaces the one in the request. Without one, this deletes the object.
     pub(crate) async fn update_data_type(
         &mut self,
         request: DtUpdateReq,
-        operation: &Operation,
+        operation: Option<&Operation>,
+        data_type: DataType,
         conditions: &[Condition],
         idempotency_key: Option<&Bytes>,
     ) -> Result<DataTypeReply, ClientError> {
         let return_body = request.return_body();
         // A server that ignores conditions also ignores `conditional_op`, so it cannot apply the update.
-        let op = Some(op_of(operation));
+        let op = operation.map(op_of);
         let (op, conditional_op) = if conditions.is_empty() { (op, None) } else { (None, op) };
         let request = Request::DtUpdate(Box::new(DtUpdateReq { op, ..request }));
         // The server cannot detect the layout of such an operation.
         let only_removes_fields =
-            matches!(operation, Operation::Map(map) if map.updates.is_empty() && !map.removes.is_empty());
+            matches!(operation, Some(Operation::Map(map)) if map.updates.is_empty() && !map.removes.is_empty());
         // In protobuf, concatenating two messages merges their fields.
         let extension = extended::DtUpdateReq {
             idempotency_key: idempotency_key.cloned(),
             released_layout: only_removes_fields.then_some(true),
             require: conditions.iter().map(condition::encode).collect(),
             conditional_op,
+            conditional_delete: operation.is_none().then_some(true),
             ..Default::default()
         };
         let payload = [&request.encode()[..], &extension.encode_to_vec()].concat().into();
@@ -81,8 +83,8 @@ impl Client {
         };
         let DtUpdateResp { key, context, counter_value, set_value, map_value, hll_value, gset_value } = *reply;
         let value = DtValue { counter_value, set_value, map_value, hll_value, gset_value };
-        let value = if return_body { Some(value_of(operation.data_type(), value)?) } else { None };
-        Ok(DataTypeReply { data_type: operation.data_type(), key, value, context })
+        let value = if return_body { Some(value_of(data_type, value)?) } else { None };
+        Ok(DataTypeReply { data_type, key, value, context })
     }
 }
 

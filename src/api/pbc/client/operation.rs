@@ -148,7 +148,8 @@ impl Client {
 
     /// Updates a data type. `operation` replaces the one in the request.
     pub async fn update(&mut self, request: DtUpdateReq, operation: &Operation) -> Result<Updated, ClientError> {
-        let reply = self.update_data_type(request, &operation_of(operation.clone()), &[], None).await?;
+        let operation = operation_of(operation.clone());
+        let reply = self.update_data_type(request, Some(&operation), operation.data_type(), &[], None).await?;
         Ok(Updated { key: reply.key, value: reply.value.map(value_of), context: reply.context })
     }
 }

@@ -4,7 +4,7 @@ use super::generated::MapField;
 use super::generated::extended::DtCondition;
 use super::generated::map_field::MapFieldType;
 use super::map_op::{field_kind, field_type};
-use crate::domain::cell::FieldName;
+use crate::domain::cell::{FieldKind, FieldName};
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::condition::{Condition, ConditionError, Conditions, Predicate};
 
@@ -18,12 +18,19 @@ pub(crate) fn decode(messages: Vec<DtCondition>, data_type: DataType) -> Result<
 }
 
 fn condition(message: DtCondition) -> Result<Condition, &'static str> {
+    let fields: Option<Vec<_>> = message.field.into_iter().map(field_name).collect();
+    let is_register = fields.iter().flatten().last().is_some_and(|field| field.kind == FieldKind::Register);
+    let text = |number: i64| number.to_string().into();
     let predicates = [
         message.counter_equals.map(Predicate::CounterEquals),
         message.register_equals.map(Predicate::RegisterEquals),
         message.flag_equals.map(Predicate::FlagEquals),
-        message.at_least.map(Predicate::AtLeast),
-        message.at_most.map(Predicate::AtMost),
+        message
+            .at_least
+            .map(|it| if is_register { Predicate::RegisterAtLeast(text(it)) } else { Predicate::AtLeast(it) }),
+        message.at_most.map(|it| if is_register { Predicate::RegisterAtMost(text(it)) } else { Predicate::AtMost(it) }),
+        message.register_at_least.map(Predicate::RegisterAtLeast),
+        message.register_at_most.map(Predicate::RegisterAtMost),
         message.contains.map(Predicate::Contains),
         message.lacks.map(Predicate::Lacks),
         message.exists.map(Predicate::Exists),
@@ -32,7 +39,6 @@ fn condition(message: DtCondition) -> Result<Condition, &'static str> {
     let (Some(predicate), None) = (predicates.next(), predicates.next()) else {
         return Err("exactly one comparison must be set");
     };
-    let fields: Option<Vec<_>> = message.field.into_iter().map(field_name).collect();
     Ok(Condition { path: fields.ok_or("each field needs a name and a known type")?.into(), predicate })
 }
 
@@ -53,6 +59,8 @@ pub(crate) fn encode(condition: &Condition) -> DtCondition {
         Predicate::FlagEquals(is_enabled) => message.flag_equals = Some(is_enabled),
         Predicate::AtLeast(number) => message.at_least = Some(number),
         Predicate::AtMost(number) => message.at_most = Some(number),
+        Predicate::RegisterAtLeast(bound) => message.register_at_least = Some(bound),
+        Predicate::RegisterAtMost(bound) => message.register_at_most = Some(bound),
         Predicate::Contains(member) => message.contains = Some(member),
         Predicate::Lacks(member) => message.lacks = Some(member),
         Predicate::Exists(exists) => message.exists = Some(exists),

@@ -15,7 +15,8 @@ pub(super) fn check(access: &Access, code: Code, request: &DecodedRequest) -> Re
     if !access.is_unlimited()
         && let Some((permission, place)) = required(code, request)
     {
-        access.check(permission, place)?;
+        let deletes = matches!(request, DecodedRequest::DtUpdate(update) if update.conditional_delete());
+        access.check(if deletes { Permission::DELETE.name() } else { permission }, place)?;
         // The outcome of a condition reveals data.
         if matches!(request, DecodedRequest::DtUpdate(update) if !update.require.is_empty()) {
             access.check(Permission::GET.name(), place)?;

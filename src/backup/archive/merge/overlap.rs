@@ -20,6 +20,8 @@ pub(super) struct Overlap {
     keys: HashMap<KeyId, FirstUse>,
     /// The objects with stranded writes, by the hashes of their names.
     objects: HashMap<u64, Divergence>,
+    /// For the hash of a client's key and an object, a hash of the fields that the stranded write has changed.
+    fields: HashMap<u64, u64>,
     hasher: RandomState,
     is_complete: bool,
     marks: ReplacementMarks,
@@ -29,7 +31,6 @@ pub(super) struct Overlap {
 struct FirstUse {
     position: u64,
     fingerprint: u64,
-    fields_hash: u64,
     /// The fingerprint with which the primary has used the key.
     on_primary: Option<u64>,
 }
@@ -46,27 +47,37 @@ impl Overlap {
         let has_marks = |leg: &Leg| tree.node(leg.history.id).is_some_and(|node| node.record.marks_replacements);
         let marks = ReplacementMarks { stranded: has_marks(round), primary: concurrent.iter().all(has_marks) };
         let mut found = Self { is_complete, marks, ..Self::default() };
-        visit(std::slice::from_ref(round), |position, key, name, delta| {
-            found.objects.entry(found.hasher.hash_one(name)).or_default().add_stranded(delta);
-            let (key, fields_hash) = (found.key_for(position, key, delta), fields_hash(&found.hasher, delta));
-            let first = FirstUse { position, fingerprint: key.fingerprint, fields_hash, on_primary: None };
-            found.keys.entry(key.id).or_insert(first);
+        visit(std::slice::from_ref(round), |position, key, deltas| {
+            let Some((_, delta)) = deltas.first() else { return };
+            let key = found.key_for(position, key, delta);
+            found.keys.entry(key.id).or_insert(FirstUse { position, fingerprint: key.fingerprint, on_primary: None });
+            for (name, delta) in deltas {
+                found.objects.entry(found.hasher.hash_one(name)).or_default().add_stranded(delta);
+                if key.is_from_client() {
+                    let fields = fields_hash(&found.hasher, delta);
+                    found.fields.entry(found.hasher.hash_one((key.id, name))).or_insert(fields);
+                }
+            }
         })
         .await?;
-        visit(earlier, |position, key, _, _| {
-            if let Some(first) = found.keys.get_mut(&key.id).filter(|it| it.fingerprint == key.fingerprint) {
+        visit(earlier, |position, key, deltas| {
+            let is_same = |first: &&mut FirstUse| first.fingerprint == key.fingerprint && !deltas.is_empty();
+            if let Some(first) = found.keys.get_mut(&key.id).filter(is_same) {
                 first.position = position;
             }
         })
         .await?;
-        visit(concurrent, |_, key, name, delta| {
-            let Some(object) = found.objects.get_mut(&found.hasher.hash_one(name)) else { return };
-            let Some(first) = found.keys.get_mut(&key.id) else { return object.add_concurrent(delta) };
-            first.on_primary = Some(key.fingerprint);
-            if key.fingerprint != first.fingerprint {
-                object.add_concurrent(delta);
-            } else if key.is_from_client() {
-                object.add_retry(delta, first.fields_hash == fields_hash(&found.hasher, delta));
+        visit(concurrent, |_, key, deltas| {
+            let mut first = found.keys.get_mut(&key.id);
+            first.iter_mut().for_each(|first| first.on_primary = Some(key.fingerprint));
+            let is_repeated = first.is_some_and(|first| first.fingerprint == key.fingerprint);
+            for (name, delta) in deltas {
+                let Some(object) = found.objects.get_mut(&found.hasher.hash_one(name)) else { continue };
+                match found.fields.get(&found.hasher.hash_one((key.id, name))).filter(|_| is_repeated) {
+                    Some(fields) => object.add_retry(delta, *fields == fields_hash(&found.hasher, delta)),
+                    None if is_repeated && !key.is_from_client() => {}
+                    None => object.add_concurrent(delta),
+                }
             }
         })
         .await?;
@@ -113,17 +124,24 @@ fn fields_hash(hasher: &RandomState, delta: &Delta) -> u64 {
     hasher.hash_one(keys)
 }
 
+/// The deltas of an entry, with the key that identifies them.
+pub(super) fn keyed_deltas(entry: LogEntry) -> Option<(UsedKey, Vec<(ObjectName, Delta)>)> {
+    let (key, deltas) = entry.into_deltas();
+    Some((key.or_else(|| Some(UsedKey::of_dot(deltas.first()?.1.dot)))?, deltas))
+}
+
+/// Visits each use of a key. A request that changed nothing, such as one with a final refusal, has no deltas.
 async fn visit(
     legs: &[Leg],
-    mut each: impl FnMut(u64, UsedKey, &ObjectName, &Delta) + Send,
+    mut each: impl FnMut(u64, UsedKey, &[(ObjectName, Delta)]) + Send,
 ) -> Result<(), ArchiveError> {
     for leg in legs {
         let mut writes = leg.writes();
         while let Some((position, _, entry)) = writes.next().await? {
-            match entry {
-                LogEntry::Keyed(key, name, delta) => each(position, key, &name, &delta),
-                LogEntry::Delta(name, delta) => each(position, UsedKey::of_dot(delta.dot), &name, &delta),
-                _ => {}
+            if let LogEntry::UsedKeys(keys) = entry {
+                keys.into_iter().for_each(|key| each(position, key, &[]));
+            } else if let Some((key, deltas)) = keyed_deltas(entry) {
+                each(position, key, &deltas);
             }
         }
     }

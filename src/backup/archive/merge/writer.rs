@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
-use super::overlap::Overlap;
+use super::overlap::{Overlap, keyed_deltas};
 use crate::backup::archive::error::ArchiveError;
 use crate::backup::archive::plan::Leg;
 use crate::domain::delta::Delta;
@@ -60,6 +60,11 @@ pub(super) struct Writer<'a> {
     receipt: Receipt,
 }
 
+/// Gives each delta of an entry its own position. The log reserves those before a transaction for this.
+fn positioned<T>(last: u64, deltas: Vec<T>) -> impl Iterator<Item = (u64, T)> {
+    ((last + 1).saturating_sub(deltas.len() as u64)..).zip(deltas)
+}
+
 impl<'a> Writer<'a> {
     pub(super) fn new(
         engine: &'a Engine,
@@ -90,11 +95,12 @@ impl<'a> Writer<'a> {
         for leg in legs.unwrap_or_default() {
             let mut writes = leg.writes();
             while let Some((position, _, entry)) = writes.next().await? {
-                let (LogEntry::Delta(name, delta) | LogEntry::Keyed(_, name, delta)) = entry else { continue };
-                let (key, exclusion) = (UsedKey::of_dot(delta.dot), Some(Unmergeable::Discarded));
-                let write = StrandedWrite { history: leg.history.id, position, key, delta, exclusion };
-                if write.may_use_offsets() && name.bucket.bucket_type != LEDGER_TYPE {
-                    self.apply(&name, &name, &write, KeyUse::Unknown).await?;
+                for (position, (name, delta)) in positioned(position, entry.into_deltas().1) {
+                    let (key, exclusion) = (UsedKey::of_dot(delta.dot), Some(Unmergeable::Discarded));
+                    let write = StrandedWrite { history: leg.history.id, position, key, delta, exclusion };
+                    if write.may_use_offsets() && name.bucket.bucket_type != LEDGER_TYPE {
+                        self.apply(&name, &name, &write, KeyUse::Unknown).await?;
+                    }
                 }
             }
         }
@@ -112,6 +118,7 @@ impl<'a> Writer<'a> {
                 self.merge_object(position, UsedKey::of_dot(delta.dot), name, delta, overlap).await?;
             }
             LogEntry::Keyed(key, name, delta) => self.merge_object(position, key, name, delta, overlap).await?,
+            LogEntry::Transaction(_) => self.merge_transaction(position, entry, overlap).await?,
             LogEntry::UsedKeys(keys) if !self.is_dry_run => {
                 self.engine.merge_stranded_keys(self.history, position, &keys, &mut self.receipt).await?;
             }
@@ -139,9 +146,9 @@ impl<'a> Writer<'a> {
         delta: Delta,
         overlap: &Overlap,
     ) -> Result<(), ArchiveError> {
-        let (key, bucket) = (overlap.key_for(position, key, &delta), &name.bucket);
+        let key = overlap.key_for(position, key, &delta);
         let mut write = StrandedWrite { history: self.history, position, key, delta, exclusion: None };
-        if bucket.bucket_type == LEDGER_TYPE {
+        if name.bucket.bucket_type == LEDGER_TYPE {
             // An import record follows its object. All other entries describe only the other server's store.
             if let Some(object) = Topic::recorded_object(&name)
                 && !self.incomplete.contains_key(&self.hash_of(&object))
@@ -150,24 +157,50 @@ impl<'a> Writer<'a> {
             }
             return Ok(());
         }
-        let lacks_reset = self.incomplete.get(&self.hash_of(&name)) == Some(&true);
-        let has_deadlines = self.engine.buckets().props(bucket).is_some_and(|props| props.deadline_field().is_some());
-        if let Some(conflict) = overlap.conflict(&name, has_deadlines) {
-            write.exclusion = Some(conflict);
-        } else if write.has_increments() && (lacks_reset || self.lacks_offsets) {
-            write.exclusion = Some(Unmergeable::UnknownAmount);
-        }
+        write.exclusion = self.exclusion(&name, &write, overlap);
         let outcome = self.apply(&name, &name, &write, overlap.use_of(key)).await?;
-        let bucket = format!("{}/{}", printable::line(&bucket.bucket_type), printable::line(&bucket.bucket));
+        self.note_object(&name, outcome, overlap).await;
+        Ok(())
+    }
+
+    async fn merge_transaction(&mut self, last: u64, entry: LogEntry, overlap: &Overlap) -> Result<(), ArchiveError> {
+        let Some((key, deltas)) = keyed_deltas(entry) else { return Ok(()) };
+        let key = deltas.first().map_or(key, |(_, delta)| overlap.key_for(last, key, delta));
+        let mut writes = Vec::new();
+        for (position, (name, delta)) in positioned(last, deltas) {
+            let mut write = StrandedWrite { history: self.history, position, key, delta, exclusion: None };
+            write.exclusion = self.unmergeable_type(&name).or_else(|| self.exclusion(&name, &write, overlap));
+            writes.push((name, write));
+        }
+        let merging = self.engine.merge_transaction(&writes, overlap.use_of(key), self.is_dry_run, &mut self.receipt);
+        let outcomes = merging.await?;
+        for ((name, mut write), outcome) in writes.into_iter().zip(outcomes) {
+            write.exclusion = if let Outcome::Skipped(reason) = outcome { Some(reason) } else { None };
+            let recorded = self.apply(&name, &name, &write, KeyUse::Used(key.fingerprint)).await?;
+            self.note_object(&name, if write.exclusion.is_some() { recorded } else { outcome }, overlap).await;
+        }
+        Ok(())
+    }
+
+    /// Why the rest of the logs does not allow a write to be merged, if so.
+    fn exclusion(&self, name: &ObjectName, write: &StrandedWrite, overlap: &Overlap) -> Option<Unmergeable> {
+        let lacks_reset = self.incomplete.get(&self.hash_of(name)) == Some(&true);
+        let props = self.engine.buckets().props(&name.bucket);
+        let has_deadlines = props.is_some_and(|props| props.deadline_field().is_some());
+        let is_amount_unknown = write.has_increments() && (lacks_reset || self.lacks_offsets);
+        overlap.conflict(name, has_deadlines).or(is_amount_unknown.then_some(Unmergeable::UnknownAmount))
+    }
+
+    async fn note_object(&mut self, name: &ObjectName, outcome: Outcome, overlap: &Overlap) {
+        let bucket = format!("{}/{}", printable::line(&name.bucket.bucket_type), printable::line(&name.bucket.bucket));
         let key = printable::line(&name.key);
-        if overlap.is_uncertain(&name) {
+        if overlap.is_uncertain(name) {
             self.list(format!(
                 "check\t{bucket}\t{key}\tits counters merge wrongly if a PUT or an import has replaced them"
             ))
             .await;
         }
         self.note(outcome, [bucket, key]).await;
-        Ok(())
     }
 
     /// Passes a write to the engine. `name` is either `object` or its import record.
@@ -178,17 +211,20 @@ impl<'a> Writer<'a> {
         write: &StrandedWrite,
         key_use: KeyUse,
     ) -> Result<Outcome, ArchiveError> {
-        let (engine, bucket_type) = (self.engine, &object.bucket.bucket_type);
-        let of_type = self.types.entry(Bytes::copy_from_slice(bucket_type));
-        if let Some(reason) = *of_type.or_insert_with(|| engine.unmergeable_type(bucket_type)) {
+        if let Some(reason) = self.unmergeable_type(object) {
             return Ok(Outcome::Skipped(reason));
         }
-        let outcome = engine.merge_stranded(name, write, key_use, self.is_dry_run, &mut self.receipt).await?;
+        let outcome = self.engine.merge_stranded(name, write, key_use, self.is_dry_run, &mut self.receipt).await?;
         if matches!(outcome, Outcome::Skipped(reason) if reason.is_reported() || write.may_reset_counters()) {
             let hash = self.hash_of(object);
             *self.incomplete.entry(hash).or_default() |= write.may_reset_counters();
         }
         Ok(outcome)
+    }
+
+    fn unmergeable_type(&mut self, ObjectName { bucket, .. }: &ObjectName) -> Option<Unmergeable> {
+        let of_type = self.types.entry(Bytes::copy_from_slice(&bucket.bucket_type));
+        *of_type.or_insert_with(|| self.engine.unmergeable_type(&bucket.bucket_type))
     }
 
     fn hash_of(&self, name: &ObjectName) -> u64 {

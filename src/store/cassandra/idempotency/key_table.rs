@@ -394,7 +394,8 @@ impl Reservation {
     }
 
     /// Ends an attempt that has nothing to write.
-    pub(in crate::store::cassandra) async fn end_alone(mut self) -> Result<(), StoreError> {
+    pub(in crate::store::cassandra) async fn end_alone(mut self, fingerprint: u64) -> Result<(), StoreError> {
+        self.row.key.fingerprint = fingerprint;
         self.prove(self.table.now())?;
         self.note_used().await
     }

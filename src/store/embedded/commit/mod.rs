@@ -11,6 +11,7 @@
 
 mod failures;
 mod flushes;
+mod writes;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
@@ -25,22 +26,16 @@ use super::change_rows::{OpenChunks, Signals};
 use super::disk_space::{DiskSpace, Shortages};
 use super::expiry_rows::{CurrentRules, stored_rules};
 use super::log::{FrameBuilder, FrameLimits};
-use super::log_entry::{self, LogEntry};
 use super::long_keys::LongKeys;
 use super::merge_signal::MergeSignal;
-use super::objects::change;
 use super::objects::copy::ActiveCopy;
-use super::objects::read::{Found, StoredObject};
 use super::objects::sweep::Sweeps;
 use super::options::RowLimits;
 use super::throttle::{Inflow, Throttle};
 use super::tree::Tree;
-use super::tree::batch::{Batch, Prepared};
 use super::tree::changes::ChangedRows;
-use super::tree::layers::TreeView;
 use super::tree::memtable::{Memtable, SequenceNumber};
 use super::tree::transient::TransientRows;
-use super::{prepare, row_key};
 use crate::domain::dot::Dot;
 use crate::domain::feed::Feeds;
 use crate::store::write_budget::WriteBudget;
@@ -49,11 +44,6 @@ use crate::support::receipt::watermark::{LogPosition, Watermark, Watermarks};
 use crate::support::telemetry::histogram::Histogram;
 use crate::support::telemetry::measure::{DurableCounts, Measure};
 use crate::support::telemetry::metrics;
-
-/// The size of most entries without their payloads, in bytes.
-const ENTRY_BYTES: usize = 256;
-/// A larger entry is passed to the frame without a copy. It is copied later, when nobody waits for the lock.
-const COPIED_ENTRY_BYTES_MAX: usize = 64 * 1024;
 
 /// The state that writers and the threads of the store share.
 pub(super) struct Commits {
@@ -167,17 +157,6 @@ impl Queue {
     /// The reason why the store takes no writes.
     pub(super) fn refusal(&self) -> Option<&StoreError> {
         self.failure.as_ref().or(self.shortages.refusal())
-    }
-
-    /// The copy that a cleanup is making of the object that an entry changes.
-    fn copy_for(&mut self, entry: &LogEntry) -> Option<&mut ActiveCopy> {
-        self.copy.as_mut().filter(|copy| entry.object() == Some(&copy.object))
-    }
-
-    /// Whether a sweep has written the header of the object that an entry changes, after `seen`.
-    fn is_overtaken(&self, entry: &LogEntry, seen: SequenceNumber) -> bool {
-        let Some(name) = entry.object() else { return false };
-        seen < self.swept_at && (seen < self.frozen_at || self.active.is_written_since(&row_key::name(name).row, seen))
     }
 }
 
@@ -293,113 +272,6 @@ impl Commits {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Makes a write. When this returns, everybody sees it.
-    ///
-    /// # Errors
-    /// When the write was not made.
-    pub(super) fn write(&self, entry: LogEntry) -> Result<LogPosition, StoreError> {
-        self.write_to(None, entry)
-    }
-
-    /// Makes a write. The caller may have read the object already.
-    ///
-    /// # Errors
-    /// When the write was not made.
-    pub(super) fn write_to(&self, found: Option<Found>, mut entry: LogEntry) -> Result<LogPosition, StoreError> {
-        let base = self.find(found, &mut entry)?;
-        let encoded = self.encode(&entry)?;
-        let prepared = self.prepare(base, &entry)?;
-        self.long_keys.check(&self.tree, &prepared.changes)?;
-        self.apply(&mut entry, encoded, prepared)
-    }
-
-    /// The encoded entry. This comes before the rows, so that an entry that is too large for the log costs little.
-    fn encode(&self, entry: &LogEntry) -> Result<Vec<u8>, StoreError> {
-        static NOTHING: LogEntry = LogEntry::UsedKeys(Vec::new());
-        let entry = if self.is_unlogged.load(Ordering::Relaxed) { &NOTHING } else { entry };
-        let mut encoded = Vec::with_capacity(ENTRY_BYTES + entry.payload_bytes());
-        entry.encode(&mut encoded)?;
-        self.frame_limits.check_entry(encoded.len())?;
-        Ok(log_entry::compressed(encoded))
-    }
-
-    /// The view from which a write is prepared, and the object that it changes. This removes the parts of the entry
-    /// that have no effect on the object.
-    fn find(
-        &self,
-        found: Option<Found>,
-        entry: &mut LogEntry,
-    ) -> Result<(TreeView, Option<Box<StoredObject>>), StoreError> {
-        let (view, object) = match (found, entry.object()) {
-            (Some(Found { view, object }), _) => (view, Some(object)),
-            (None, Some(name)) => {
-                let view = self.tree.view();
-                let object = StoredObject::find(&view, name)?;
-                (view, Some(object))
-            }
-            (None, _) => (self.tree.view(), None),
-        };
-        if let (LogEntry::Delta(_, delta) | LogEntry::Keyed(_, _, delta), Some(object)) = (entry, &object) {
-            change::cut_contexts(delta, object.header.as_ref());
-        }
-        Ok((view, object))
-    }
-
-    /// The rows that a write changes.
-    fn prepare(
-        &self,
-        (view, object): (TreeView, Option<Box<StoredObject>>),
-        entry: &LogEntry,
-    ) -> Result<Prepared, StoreError> {
-        let mut batch = Batch::new(view);
-        batch.limit(self.write_bytes_max);
-        let ruled_by = self.rules.serial();
-        let rule = if ruled_by == 0 { None } else { self.rules.of(entry) };
-        prepare::add_to(&mut batch, entry, object, self.limits, rule.as_deref())?;
-        let mut prepared = batch.into_prepared();
-        prepared.ruled_by = ruled_by;
-        Ok(prepared)
-    }
-
-    /// Takes the lock at a moment when the prepared rows are valid.
-    ///
-    /// The engine ensures that no other request writes the object, but background work may have changed its header. The
-    /// write is then prepared again, as it is after a change of the expiry rules. If a cleanup is copying the object, the write is extended to the copy. A write
-    /// that needs a sweep cancels the copy instead.
-    #[inline]
-    fn lock_for(&self, entry: &mut LogEntry, prepared: &mut Prepared) -> Result<MutexGuard<'_, Queue>, StoreError> {
-        let (mut overtaken, mut mirrored) = (None, None);
-        loop {
-            let mut queue = self.queue();
-            if queue.is_closing {
-                return Err(StoreError::Closed);
-            }
-            if let Some(refusal) = queue.refusal() {
-                return Err(refusal.clone());
-            }
-            if !prepared.queued.is_empty() && queue.copy_for(entry).is_some() {
-                queue.copy = None;
-            }
-            let copy = queue.copy_for(entry).map(|copy| copy.ids);
-            let is_outdated = queue.is_overtaken(entry, prepared.seen) || prepared.ruled_by != self.rules.serial();
-            if is_outdated || (mirrored.is_some() && mirrored != copy) {
-                overtaken.get_or_insert_with(|| OvertakenWriter::new(&self.overtaken_writers));
-                drop(queue);
-                // The old rows can be as large as the request, so they are freed first.
-                (prepared.changes, mirrored) = Default::default();
-                *prepared = self.prepare(self.find(None, entry)?, entry)?;
-            } else if let Some(ids) = copy.filter(|_| mirrored.is_none()) {
-                drop(queue);
-                mirrored = copy;
-                if ids.mirror(&mut prepared.changes, &self.tree.view()).is_err() {
-                    self.queue().copy.take_if(|copy| copy.ids == ids);
-                }
-            } else {
-                return Ok(queue);
-            }
-        }
-    }
-
     /// Notes the transient rows of a change that was prepared at `seen`, and has just been applied as `sequence`.
     pub(super) fn note_transient(
         &self,
@@ -421,64 +293,6 @@ impl Commits {
         let sequence = self.tree.write(&queue.active, rows, queue.position);
         self.update_budget(queue, &self.tree.memory_use(&queue.active));
         sequence
-    }
-
-    /// Makes a prepared write.
-    fn apply(
-        &self,
-        entry: &mut LogEntry,
-        mut encoded: Vec<u8>,
-        mut prepared: Prepared,
-    ) -> Result<LogPosition, StoreError> {
-        let mut queue = self.lock_for(entry, &mut prepared)?;
-        let in_feeds =
-            entry.object().zip(queue.feeds.as_ref()).map(|(name, feeds)| (name, feeds.covering(&name.bucket)));
-        let in_feeds = in_feeds.filter(|(_, feeds)| feeds.any());
-        if let Some((_, feeds)) = in_feeds {
-            log_entry::mark_in_feeds(&mut encoded, feeds);
-        }
-        match encoded.len() {
-            ..=COPIED_ENTRY_BYTES_MAX => queue.frame.add(&encoded)?,
-            _ => queue.frame.add_whole(encoded)?,
-        }
-        let position = LogPosition(queue.position.0 + 1);
-        queue.position = position;
-        if let Some((name, feeds)) = in_feeds {
-            let event = entry.event();
-            feeds.entries(name).for_each(|entry| queue.chunks.add(&entry, event, position, &mut prepared.changes));
-            queue.feed_head = position;
-        }
-        if !prepared.queued.is_empty() {
-            prepared.queued.into_iter().for_each(|queued| queue.sweeps.add(queued));
-        }
-        let sequence = self.tree.write(&queue.active, prepared.changes, position);
-        if !prepared.transient.is_empty() {
-            self.note_transient(&mut queue, prepared.transient, prepared.seen, sequence);
-        }
-        if let Some(copy) = queue.copy_for(entry) {
-            copy.written_at = sequence;
-        }
-        if let Some(last) = &mut queue.last_dot {
-            last.time = last.time.max(entry.time_of(last.actor));
-        }
-        let memory_use = self.tree.memory_use(&queue.active);
-        self.update_budget(&queue, &memory_use);
-        let count = queue.frame.count();
-        let wake_committer = queue.entries_wanted.take_if(|wanted| count >= *wanted).is_some();
-        let wake_flusher =
-            queue.flusher_waits && ((!queue.is_sweeping && self.has_sweeps(&queue)) || self.is_flush_due(&memory_use));
-        queue.flusher_waits &= !wake_flusher;
-        drop(queue);
-        if let Some((name, feeds)) = in_feeds {
-            feeds.feeds(&name.bucket).for_each(|feed| self.feed_signals.raise(feed, position));
-        }
-        if wake_committer {
-            self.wake_committer.notify_one();
-        }
-        if wake_flusher {
-            self.wake_flusher.notify_one();
-        }
-        Ok(position)
     }
 
     /// Whether there are unfinished sweeps, or cleanups that have not begun.
@@ -570,20 +384,6 @@ impl Commits {
     #[cfg(test)]
     pub(super) fn overtaken_writer(&self) -> OvertakenWriter<'_> {
         OvertakenWriter::new(&self.overtaken_writers)
-    }
-
-    /// Makes a write as [`write`](Self::write) does, and calls a function after its preparation.
-    #[cfg(test)]
-    pub(super) fn write_around(
-        &self,
-        mut entry: LogEntry,
-        meanwhile: impl FnOnce(),
-    ) -> Result<LogPosition, StoreError> {
-        let base = self.find(None, &mut entry)?;
-        let encoded = self.encode(&entry)?;
-        let prepared = self.prepare(base, &entry)?;
-        meanwhile();
-        self.apply(&mut entry, encoded, prepared)
     }
 }
 

@@ -39,9 +39,11 @@ pub(super) fn snapshot_under(
 fn replay_in_memory(examined: Examined, limits: RowLimits) -> Result<TreeView, LogError> {
     let Examined { tables: mut view, mut recovered, .. } = examined;
     while let Some((position, entry)) = recovered.next()? {
-        let mut batch = Batch::new(view.clone());
-        prepare::add_to(&mut batch, &LogEntry::decode(entry)?, None, limits, None)?;
-        view.write(batch.into_prepared().changes, position);
+        for part in LogEntry::decode(entry)?.into_parts() {
+            let mut batch = Batch::new(view.clone());
+            prepare::add_to(&mut batch, &part, None, limits, None)?;
+            view.write(batch.into_prepared().changes, position);
+        }
     }
     Ok(view)
 }

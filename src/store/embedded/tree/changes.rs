@@ -6,6 +6,7 @@ use std::mem;
 use bytes::Bytes;
 
 use super::bulk::{Bulk, BulkBuilder};
+use super::memtable::ROW_OVERHEAD_BYTES;
 use crate::domain::key::prefix_end;
 use crate::store::embedded::row_key;
 
@@ -39,6 +40,13 @@ impl From<ChangedRows> for Changes {
 }
 
 impl Changes {
+    /// The approximate memory of the rows in a memtable.
+    pub(crate) fn size_bytes(&self) -> usize {
+        let rows = self.rows.iter().chain(self.last.iter().map(|(key, value)| (key, value)));
+        let sizes = rows.map(|(key, value)| ROW_OVERHEAD_BYTES + key.len() + value.as_ref().map_or(0, Bytes::len));
+        sizes.chain(self.bulks.iter().map(Bulk::size_bytes)).sum()
+    }
+
     /// Makes bulks if there are many rows. Each bulk has the rows of one table, so that look-ups in other tables can
     /// skip it.
     pub(crate) fn with_bulks(mut rows: ChangedRows, unread: BulkBuilder) -> Self {

@@ -24,7 +24,7 @@ use crate::support::receipt::watermark::LogPosition;
 
 /// The memory for a row without its key and value, in bytes. It includes the nodes, the handles and the overhead of the
 /// allocator.
-const ROW_OVERHEAD_BYTES: usize = 256;
+pub(super) const ROW_OVERHEAD_BYTES: usize = 256;
 /// The memory for another version of a row, without its value, in bytes.
 const VERSION_OVERHEAD_BYTES: usize = 96;
 

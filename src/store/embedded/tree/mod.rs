@@ -274,8 +274,21 @@ impl Tree {
         changes: impl Into<Changes>,
         position: LogPosition,
     ) -> SequenceNumber {
+        self.write_all(active, iter::once(changes.into()), position)
+    }
+
+    /// The same for several sets of rows. A row that is in a bulk must not be in another set.
+    #[inline]
+    pub(crate) fn write_all(
+        &self,
+        active: &Memtable,
+        changes: impl Iterator<Item = Changes>,
+        position: LogPosition,
+    ) -> SequenceNumber {
         let sequence = SequenceNumber(self.0.visible.load(Ordering::Relaxed) + 1);
-        write_rows(active, &self.0.counters, &self.0.empty_ranges, changes.into(), sequence, position);
+        for changes in changes {
+            write_rows(active, &self.0.counters, &self.0.empty_ranges, changes, sequence, position);
+        }
         self.0.visible.store(sequence.0, Ordering::Release);
         if sequence.0.is_multiple_of(WRITES_PER_GENERATION) {
             let oldest = self.begin_generation(|_| {});

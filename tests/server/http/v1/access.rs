@@ -138,6 +138,17 @@ fn every_route_needs_its_grant_and_no_other() {
     expect_status(403, &ask_as("only-put", "POST", &key("maps", "new?return_body=true"), "{}"));
     expect_status(403, &ask_as("only-put", "POST", &key("maps", "new"), r#"{"require":[{"exists":false}]}"#));
     expect_status(403, &ask_as("only-put", "POST", "/v1/types/maps/buckets/b/write?return_body=true", writes));
+    let batch = |user: &str, switch: &str, second: &str| {
+        let body = format!(r#"{{"{switch}":true,"writes":[{{"key":"new","update":{{}}}},{{"key":"k",{second}}}]}}"#);
+        ask_as(user, "POST", "/v1/types/maps/buckets/b/write", &body)
+    };
+    assert!(batch("only-put", "stop_on_failure", r#""delete":true"#).contains(r#"{"key":"new","status":424"#));
+    for second in [r#""delete":true"#, r#""bucket":"other""#, r#""if_match":"*""#] {
+        expect_status(403, &batch("only-put", "atomic", second));
+    }
+    let snapshot = r#"{"atomic":true,"keys":[{"bucket":"other","key":"k"}]}"#;
+    expect_status(403, &ask_as("only-get", "POST", "/v1/types/maps/buckets/b/get", snapshot));
+    expect_status(403, &ask_as("only-delete", "DELETE", &key("maps", "k"), r#"{"require":[{"exists":true}]}"#));
     expect_status(404, &ask_as("only-get", "GET", &key("maps", "new"), ""));
     assert_eq!(exact_header(&ask_as("", "GET", "/v1/status", ""), "Www-Authenticate"), "Basic realm=\"Riak\"");
     server.warnings();
@@ -223,6 +234,9 @@ fn a_user_who_may_only_write_is_told_to_name_the_data_type() {
     let conditional = [r#"{"require":[{"at_least":0}],"increment":1}"#, "--as", "counter"];
     let refused = text(&server.ombak(&[&update[..3], &conditional, &update[4..]].concat()).stderr);
     assert!(refused.contains("'riak_kv.get'"), "{refused}");
+    let delete = [r#"{"delete":true}"#, "--as", "counter"];
+    let refused = text(&server.ombak(&[&update[..3], &delete, &update[4..]].concat()).stderr);
+    assert!(refused.contains("'riak_kv.delete'"), "{refused}");
     server.warnings();
 }
 

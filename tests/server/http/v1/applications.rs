@@ -122,7 +122,7 @@ fn a_batch_does_what_its_single_requests_would() {
     assert_eq!((each(&results, "key"), &results[4]["error"]["code"]), (each(&writes, "key"), &json!("not_present")));
     for (path, body, expected) in [
         (write, json!({ "writes": [add(json!("a")), {}] }), "422 invalid"),
-        (write, json!({ "writes": [add(json!("a"))], "atomic": true }), "422 invalid"),
+        (write, json!({ "writes": [add(json!("a"))], "ordered": true }), "422 invalid"),
         (write, json!({ "writes": vec![add(json!("a")); 1001] }), "413 over_limit"),
         (get, json!({ "keys": [["a"]] }), "422 invalid"),
         (&bucket("none", "get"), json!({ "keys": [] }), "404 no_such_type"),

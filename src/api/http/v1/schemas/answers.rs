@@ -43,6 +43,7 @@ pub(super) fn schemas() -> Named {
     let problem = json!({
         "title": text(), "status": count(), "code": { "enum": codes }, "detail": text(),
         "condition": described("The position in `require` of the first condition that failed, from 0.", count()),
+        "entry": described("The position in `writes` of the write that made a transaction fail, from 0.", count()),
     });
     vec![
         ("Status", all(status)),
@@ -67,6 +68,6 @@ pub(super) fn schemas() -> Named {
         ("Members", all(json!({ "members": list(bytes()), "next": next(), "context": context() }))),
         ("Member", all(json!({ "member": bytes(), "context": context() }))),
         ("Count", all(json!({ "count": count() }))),
-        ("Problem", object(problem, &["condition"])),
+        ("Problem", object(problem, &["condition", "entry"])),
     ]
 }

@@ -3,8 +3,8 @@
 use serde_json::{Value as Json, json};
 
 use super::forms::{
-    Named, all, any_of, described, extended, fields, list, of_type, one_or_list, or_null, schema, some_of, tuple,
-    union_of,
+    Named, all, any_of, described, extended, fields, list, object, of_type, one_or_list, or_null, schema, some_of,
+    tuple, union_of,
 };
 use crate::domain::datatype::condition::CONDITIONS_MAX;
 use crate::domain::idempotency::KEY_BYTES_MAX;
@@ -80,9 +80,15 @@ fn conditional(body: &Json) -> Json {
 }
 
 fn conditions() -> Named {
+    let bound = || {
+        described(
+            "An integer for a counter, or a decimal number for a register.",
+            any_of([schema("Integer"), of_type("number"), of_type("string")]),
+        )
+    };
     let mut condition = some_of(json!({
         "field": one_or_list(schema("FieldName")),
-        "equals": schema("Scalar"), "at_least": schema("Integer"), "at_most": schema("Integer"),
+        "equals": schema("Scalar"), "at_least": bound(), "at_most": bound(),
         "contains": schema("Scalar"), "lacks": schema("Scalar"), "exists": of_type("boolean"),
     }));
     condition["examples"] = json!([{ "field": ["stock_map", "left_counter"], "at_least": 1 }]);
@@ -119,17 +125,18 @@ fn bodies() -> Named {
         ("DecrementUpdate", with_context(&conditional(&counter("decrement")))),
         ("Update", described("An operation for the data type of the bucket.", update)),
         ("Put", with_context(&put())),
-        ("Delete", some_of(json!({ "context": schema("Context") }))),
+        ("Delete", some_of(json!({ "context": schema("Context"), "require": condition_list() }))),
     ]
 }
 
 fn batches(items_max: usize) -> Named {
+    let other = || described("In an atomic batch, this replaces the name in the URL.", or_null(schema("Bytes")));
     let write = |body: Json| {
         let own = json!({
             "key": schema("Bytes"), "if_match": or_null(schema("Tags")), "if_none_match": or_null(schema("Tags")),
-            "idempotency_key": or_null(schema("IdempotencyKey")),
+            "idempotency_key": or_null(schema("IdempotencyKey")), "bucket_type": other(), "bucket": other(),
         });
-        extended(&with_context(&body), own, &["if_match", "if_none_match", "idempotency_key"])
+        extended(&with_context(&body), own, &["if_match", "if_none_match", "idempotency_key", "bucket_type", "bucket"])
     };
     // `from_dict` of Python's client cannot tell these apart. Only the first keeps the members of all the others.
     let writes = vec![
@@ -138,7 +145,7 @@ fn batches(items_max: usize) -> Named {
         ("SetWrite", write(conditional(&set()))),
         ("IncrementWrite", write(conditional(&counter("increment")))),
         ("DecrementWrite", write(conditional(&counter("decrement")))),
-        ("DeleteWrite", write(all(json!({ "delete": { "type": "boolean", "const": true } })))),
+        ("DeleteWrite", write(conditional(&all(json!({ "delete": { "type": "boolean", "const": true } }))))),
     ];
     let batch = |name: &str, item: &str, example: Json| {
         let mut batch = all(json!({ name: { "type": "array", "items": schema(item), "maxItems": items_max } }));
@@ -149,13 +156,32 @@ fn batches(items_max: usize) -> Named {
     let tags = json!({ "type": "string", "pattern": format!(r"^(\*|{TAG}(,{TAG})*)$") });
     let stop = "Run the writes in order. After one fails, the rest get status 424 and are not applied.";
     let stop = described(stop, of_type("boolean"));
+    let atomic =
+        "Apply all writes or none. A write with only conditions checks its object. Requires the embedded store.";
+    let atomic = described(atomic, of_type("boolean"));
+    let snapshot = described("Read all objects at one moment. Requires the embedded store.", of_type("boolean"));
     let batches = vec![
         ("Tags", described("`*`, or a comma-separated list of quoted entity tags.", tags)),
         ("IdempotencyKey", json!({ "type": "string", "minLength": 1, "maxLength": KEY_BYTES_MAX })),
-        ("GetMany", batch("keys", "Bytes", json!(["alice", "bob"]))),
+        (
+            "NamedKey",
+            object(
+                json!({ "key": schema("Bytes"), "bucket_type": other(), "bucket": other() }),
+                &["bucket_type", "bucket"],
+            ),
+        ),
+        ("KeyToRead", any_of(["Bytes", "NamedKey"].map(schema))),
+        (
+            "GetMany",
+            extended(&batch("keys", "KeyToRead", json!(["alice", "bob"])), json!({ "atomic": snapshot }), &["atomic"]),
+        ),
         (
             "WriteMany",
-            extended(&batch("writes", "Write", example), json!({ "stop_on_failure": stop }), &["stop_on_failure"]),
+            extended(
+                &batch("writes", "Write", example),
+                json!({ "stop_on_failure": stop, "atomic": atomic }),
+                &["stop_on_failure", "atomic"],
+            ),
         ),
     ];
     [

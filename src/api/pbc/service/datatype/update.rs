@@ -16,7 +16,10 @@ use crate::api::riak::{ReplyValue, datatype};
 use crate::domain::datatype::DataType;
 use crate::domain::idempotency::IdempotencyKey;
 use crate::domain::key::{BucketName, ObjectName};
-use crate::engine::{EngineError, Update, UpdateGuarantees, UpdateOutcome, WriteOptions, name_to_write};
+use crate::engine::{
+    DeleteRequest, EngineError, Guarantees, ReadOptions, Update, UpdateGuarantees, UpdateOutcome, WriteOptions,
+    name_to_write,
+};
 use crate::support::receipt::Receipt;
 
 pub(in crate::api::pbc::service) async fn update(
@@ -32,6 +35,9 @@ pub(in crate::api::pbc::service) async fn update(
     let has_key = request.key.is_some();
     let mut guarantees = UpdateGuarantees::default();
     guarantees.write.idempotency_key = IdempotencyKey::of_request(request.idempotency_key.take(), has_key)?;
+    if request.conditional_delete() {
+        return Box::pin(delete(service, bucket_name, *request, &guarantees.write, receipt)).await;
+    }
     if request.conditional_op.is_some() {
         if request.op.is_some() {
             return Err(Refusal::Condition("an update cannot have both op and conditional_op".to_owned()));
@@ -70,6 +76,29 @@ pub(in crate::api::pbc::service) async fn update(
     } else {
         Reply::DtUpdate(reply.into())
     }))
+}
+
+async fn delete(
+    service: &Service,
+    bucket_name: BucketName,
+    request: DtUpdateReq,
+    guarantees: &Guarantees,
+    receipt: &mut Receipt,
+) -> Result<Outcome, Refusal> {
+    let write = write_options(&request);
+    let has_other_parts = request.op.is_some() || request.conditional_op.is_some() || request.return_body();
+    let Some(key) = request.key.filter(|_| !has_other_parts) else {
+        let reason = "conditional_delete needs a key, and cannot have an operation or return_body";
+        return Err(Refusal::Condition(reason.to_owned()));
+    };
+    let bucket = datatype::bucket(&service.engine, &bucket_name).map_err(refused_in(&bucket_name))?;
+    let conditions = condition::decode(request.require, bucket.data_type().map_err(refused_in(&bucket_name))?)?;
+    let name = ObjectName { bucket: bucket_name, key };
+    let context = request.context.filter(|context| !context.is_empty());
+    let delete = DeleteRequest { context, rw: None, read: ReadOptions::default(), write };
+    let outcome = service.engine.delete_if(&name, delete, guarantees, &conditions, receipt).await;
+    outcome.map_err(refused_in(&name.bucket))?.into_result()?;
+    Ok(Outcome::Updated)
 }
 
 /// The default bucket type supports only the counters of Riak 1.4 (`riak-behaviour.md#old-counters`).

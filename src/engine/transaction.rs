@@ -1,0 +1,185 @@
+//! Runs writes of any kind, alone or as a transaction.
+
+use std::sync::Arc;
+
+use super::coordinator::{Aborted, Change, Kind, Planned, Resolution, Transaction, Write};
+use super::put::WriteOutcome;
+use super::read_view::ReadView;
+use super::requirements::Requirements;
+use super::{
+    DataTypeBucket, DeleteRequest, Engine, EngineError, Guarantees, PutRequest, Update, UpdateGuarantees,
+    UpdateOutcome, WriteOptions,
+};
+use crate::domain::datatype::condition::Conditions;
+use crate::domain::idempotency::{Fingerprint, IdempotencyKey};
+use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::props::BucketProps;
+use crate::domain::selection::{LiveCells, Selection};
+use crate::store::transactions;
+use crate::store::used_keys::KeyedWrite;
+use crate::support::receipt::{Cause, Receipt};
+use crate::support::telemetry::operation::Operation;
+
+pub(crate) const TRANSACTION_OBJECTS_MAX: usize = transactions::OBJECTS_MAX;
+
+pub(crate) enum Action {
+    Put(PutRequest),
+    Update(DataTypeBucket, Update),
+    Delete(DeleteRequest),
+    /// Checks the conditions, and writes nothing. This is for transactions.
+    Check,
+}
+
+/// A write of any kind. Only updates, deletes and checks can have conditions on fields.
+pub(crate) struct WriteRequest {
+    pub(crate) action: Action,
+    pub(crate) guarantees: UpdateGuarantees,
+}
+
+impl Engine {
+    /// Makes one write.
+    pub(crate) async fn write(
+        &self,
+        name: &ObjectName,
+        WriteRequest { action, guarantees }: WriteRequest,
+        receipt: &mut Receipt,
+    ) -> Result<UpdateOutcome, EngineError> {
+        let outcome = match action {
+            Action::Update(bucket, update) => {
+                return self.update_with(name, &bucket, update, &guarantees, None, receipt).await;
+            }
+            Action::Put(request) => self.put_with(name, request, &guarantees.write, None, receipt).await?,
+            Action::Delete(request) => {
+                self.delete_if(name, request, &guarantees.write, &guarantees.conditions, receipt).await?
+            }
+            Action::Check => return Err(Cause::NoTransactions.error().into()),
+        };
+        Ok(match outcome {
+            WriteOutcome::Applied | WriteOutcome::AppliedAndRead(_) => UpdateOutcome::Applied,
+            WriteOutcome::Unmet(unmet) => UpdateOutcome::Unmet(unmet),
+        })
+    }
+
+    /// Runs the checks of a write that need no stored data.
+    pub(crate) fn validate(&self, name: &ObjectName, request: WriteRequest) -> Result<(), EngineError> {
+        let props = self.props_for(name, &request.action)?;
+        self.plan(name, &props, request.action, &request.guarantees)?.validate()
+    }
+
+    /// Whether an earlier attempt of a write, with the same idempotency key, was applied.
+    pub(crate) async fn was_applied(
+        &self,
+        name: &ObjectName,
+        request: WriteRequest,
+        receipt: &mut Receipt,
+    ) -> Result<bool, EngineError> {
+        let props = self.props_for(name, &request.action)?;
+        let Planned { write, key, .. } = self.plan(name, &props, request.action, &request.guarantees)?;
+        let Some(key) = key else { return Ok(false) };
+        Ok(self.inner.reserve_key(key, &props, write.guarantees, write.demand, receipt).await?.is_repeated())
+    }
+
+    /// # Errors
+    /// When the store has no transactions.
+    pub(crate) fn check_transactions(&self) -> Result<(), EngineError> {
+        Ok(self.inner.store.abilities().transactions().map(drop)?)
+    }
+
+    /// Applies all writes or none. Their objects must be distinct. An idempotency key belongs to a bucket, and all
+    /// writes must have it too. If `returns_objects` is set, this returns the state in which the transaction ended.
+    pub(crate) async fn transact(
+        &self,
+        writes: Vec<(ObjectName, WriteRequest)>,
+        key: Option<(&BucketName, &IdempotencyKey)>,
+        returns_objects: bool,
+        receipt: &mut Receipt,
+    ) -> Result<Option<ReadView<'_>>, Aborted> {
+        let mut subjects = Vec::with_capacity(writes.len());
+        let mut actions = Vec::with_capacity(writes.len());
+        for (entry, (name, WriteRequest { action, guarantees })) in writes.into_iter().enumerate() {
+            let props = self.props_for(&name, &action).map_err(Aborted::at(entry))?;
+            subjects.push((name, props, guarantees));
+            actions.push(action);
+        }
+        let mut entries = Vec::with_capacity(subjects.len());
+        for ((name, props, guarantees), action) in subjects.iter().zip(actions) {
+            entries.push(self.plan(name, props, action, guarantees).map_err(Aborted::at(entries.len()))?);
+        }
+
+        // No write can have an empty key, so this name has only the idempotency keys of transactions.
+        let owner = key.map(|(bucket, key)| (ObjectName { bucket: bucket.clone(), key: Default::default() }, key));
+        let key = owner.as_ref().map(|(name, key)| KeyedWrite {
+            name,
+            id: key.id_for(name),
+            fingerprint: fingerprint(entries.iter().filter_map(|entry| entry.key.as_ref())),
+        });
+        Transaction::new(self, entries).run(key, returns_objects, receipt).await
+    }
+
+    fn props_for(&self, name: &ObjectName, action: &Action) -> Result<Arc<BucketProps>, EngineError> {
+        if let Action::Update(bucket, _) = action { Ok(bucket.props.clone()) } else { self.plain_props(&name.bucket) }
+    }
+
+    fn plan<'a>(
+        &'a self,
+        name: &'a ObjectName,
+        props: &'a BucketProps,
+        action: Action,
+        guarantees: &'a UpdateGuarantees,
+    ) -> Result<Planned<'a>, EngineError> {
+        let UpdateGuarantees { write: of_write, conditions, .. } = guarantees;
+        Ok(match action {
+            Action::Put(request) => self.plan_put(name, props, request, of_write).boxed(),
+            Action::Update(bucket, update) => {
+                let data_type = bucket.check_accepts(&update.operation)?;
+                self.plan_update(name, (props, data_type), update, guarantees).boxed()
+            }
+            Action::Delete(request) => self.plan_delete(name, props, request, of_write, conditions).boxed(),
+            Action::Check => self.plan_check(name, props, of_write, conditions).boxed(),
+        })
+    }
+
+    fn plan_check<'a>(
+        &'a self,
+        name: &'a ObjectName,
+        props: &'a BucketProps,
+        guarantees: &'a Guarantees,
+        conditions: &'a Conditions,
+    ) -> Planned<'a, Check<'a>> {
+        Planned {
+            write: Write::new(self, Kind::Check, name, props, None, WriteOptions::default(), guarantees),
+            change: Check(Requirements::new(conditions)),
+            key: guarantees.keyed(name, None, |hash| hash.bytes(b"check").requirements(conditions, false)),
+        }
+    }
+}
+
+/// Fingerprints are stored, so this must not change. The id of each write's key covers the name of its object.
+fn fingerprint<'a>(writes: impl Iterator<Item = &'a KeyedWrite<'a>>) -> u64 {
+    let mut hash = Fingerprint::new();
+    writes.fold(hash.bytes(b"transaction"), |hash, write| hash.bytes(&write.id).number(write.fingerprint)).finish()
+}
+
+struct Check<'a>(Requirements<'a>);
+
+impl Change for Check<'_> {
+    fn validate(&mut self, write: &mut Write<'_>) -> Result<(), EngineError> {
+        write.engine.inner.check_name(write.name)
+    }
+
+    fn conditions(&self) -> &Conditions {
+        self.0.conditions
+    }
+
+    fn operation(&self) -> Operation {
+        Operation::Get
+    }
+
+    fn selections(&self, _: &Write<'_>) -> Vec<Selection> {
+        self.0.selections()
+    }
+
+    fn resolve(&mut self, write: &Write<'_>, seen: LiveCells) -> Result<Resolution, EngineError> {
+        Ok(self.0.unmet(write, &seen)?.map_or(Ok(None), Err))
+    }
+}
