@@ -23,7 +23,7 @@ pub(crate) enum Reason {
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Refusal {
-    /// The position of the refused write in its transaction, or else zero.
+    /// The position of the refused write in its transaction. It is 255 for a whole transaction, and 0 for a single write.
     pub(crate) entry: u8,
     pub(crate) reason: Reason,
 }

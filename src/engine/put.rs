@@ -226,7 +226,7 @@ impl Change for PutChange {
     }
 
     fn validate_early(&self, Write { engine, props, .. }: &Write<'_>) -> Result<(), EngineError> {
-        let size_bytes = object_size::object_bytes([&self.content].into_iter(), props.dvv_enabled);
+        let size_bytes = object_size::object_bytes([&self.content], props.dvv_enabled);
         Ok(engine.inner.options.object_limits.check(1, size_bytes, props)?)
     }
 

@@ -14,9 +14,9 @@ use crate::domain::dot::ActorId;
 use crate::store::cassandra::CassandraStore;
 use crate::store::embedded::{Backlog, Durability, EmbeddedStore, Idleness};
 use crate::store::maps::MapStore;
-use crate::store::{Fence, Store, StoreBase};
+use crate::store::{Fence, Store, StoreBase, records};
 use crate::support::fault;
-use crate::support::receipt::Cause;
+use crate::support::receipt::{Cause, Receipt};
 use crate::support::telemetry::task::AbortOnDropHandle;
 
 /// An open store.
@@ -68,7 +68,14 @@ impl OpenStore {
         let following = objects.records().await.and_then(|stored| Following::find(&stored.records));
         store.following = following
             .map_err(|cause| ServerError::Engine { data_dir: config.data_dir.clone(), cause: cause.into() })?;
-        store.following.take_if(|following| !following.holds_for(objects.identity()));
+        let of_original = store.following.take_if(|following| !following.holds_for(objects.identity()));
+        if serves && of_original.is_some_and(|following| following.is_resyncing && !following.is_promoted) {
+            tracing::warn!(
+                "this is a copy of a standby that was recovering from a gap: its objects are from different times"
+            );
+            // The record would prevent backups forever. After a failure, the next start tries again.
+            drop(objects.put_record(records::STANDBY.into(), None, None, &mut Receipt::default()).await);
+        }
         if store.following.as_ref().is_some_and(|following| !following.is_promoted) {
             store.fence.close(Cause::Standby);
             return Ok(store);

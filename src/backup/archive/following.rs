@@ -20,7 +20,7 @@ pub(crate) struct Following {
     /// The store contains all writes up to here, unless it is being resynchronized to this point.
     pub(super) at: Point,
     #[serde(default)]
-    pub(super) is_resyncing: bool,
+    pub(crate) is_resyncing: bool,
     pub(crate) is_promoted: bool,
     /// The source of the history that began with the promotion.
     pub(super) source: Option<Source>,

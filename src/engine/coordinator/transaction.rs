@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use super::change::{Kind, Planned, Size};
 use super::{final_reason, refused_before};
+use crate::domain::datatype::condition::Conditions;
 use crate::domain::delta::Delta;
 use crate::domain::dot::Time;
 use crate::domain::idempotency::UsedKey;
 use crate::domain::imported::{Generation, generation_of};
 use crate::domain::key::ObjectName;
 use crate::domain::precondition::Unmet;
-use crate::domain::refusal::Refusal;
+use crate::domain::refusal::{Reason, Refusal};
 use crate::domain::selection::LiveCells;
 use crate::engine::expiry::Removal;
 use crate::engine::idempotency::Once;
@@ -22,7 +23,7 @@ use crate::engine::read_view::ReadView;
 use crate::engine::{Engine, EngineError};
 use crate::store::used_keys::KeyedWrite;
 use crate::support::fault;
-use crate::support::receipt::{Cause, Receipt};
+use crate::support::receipt::{Cause, Receipt, StoreError};
 use crate::support::telemetry::tally;
 
 /// The limit on the memory of the rows that a transaction changes. These depend on the stored data too.
@@ -47,6 +48,15 @@ impl<E: Into<EngineError>> From<E> for Aborted {
 }
 
 impl Aborted {
+    /// The refusal to store, if the stored data has caused it.
+    fn final_refusal(&self) -> Option<Refusal> {
+        let reason = match &self.reason {
+            Err(EngineError::Store(StoreError::TooLarge { .. })) => Reason::OverLimit,
+            reason => final_reason(reason.as_ref())?,
+        };
+        Some(Refusal { entry: self.entry.map_or(u8::MAX, |entry| entry as u8), reason })
+    }
+
     pub(in crate::engine) fn at<E: Into<EngineError>>(entry: usize) -> impl FnOnce(E) -> Self {
         move |error| Self { entry: Some(entry), reason: Err(error.into()) }
     }
@@ -105,8 +115,8 @@ impl<'e, 'a> Transaction<'e, 'a> {
         let now = match committed {
             Ok(now) => now,
             Err(aborted) => {
-                if let Some((entry, reason)) = aborted.entry.zip(final_reason(aborted.reason.as_ref())) {
-                    inner.use_key(&mut once, Some(Refusal { entry: entry as u8, reason }), receipt).await?;
+                if let Some(refusal) = aborted.final_refusal() {
+                    inner.use_key(&mut once, Some(refusal), receipt).await?;
                 }
                 return Err(aborted);
             }
@@ -229,9 +239,8 @@ impl<'e, 'a> Transaction<'e, 'a> {
     }
 
     fn refused_before(&self, Refusal { entry, reason }: Refusal) -> Aborted {
-        match self.entries.get(usize::from(entry)) {
-            Some(it) => Aborted { entry: Some(entry.into()), reason: refused_before(reason, it.change.conditions()) },
-            None => Cause::KeyReused.error().into(),
-        }
+        let refused = self.entries.get(usize::from(entry));
+        let conditions = refused.map_or(Conditions::NONE, |it| it.change.conditions());
+        Aborted { entry: refused.map(|_| entry.into()), reason: refused_before(reason, conditions) }
     }
 }

@@ -164,13 +164,19 @@ fn a_damaged_base_removes_nothing_beyond_the_damage() {
     assert_eq!(http_get(standby.http.unwrap(), "/buckets/b/keys/earlier", &[]).0, 200);
     assert!(members(&standby, "cut").0.contains(&"~last".into()));
     assert_eq!(members(&standby, "later").0, ["a"]);
-    let read =
-        |server| Client::of(server).text("POST", "/v1/types/sets/buckets/b/get", r#"{"atomic":true,"keys":[]}"#).0;
+    let read = |server: &Server| {
+        Client::of(server).text("POST", "/v1/types/sets/buckets/b/get", r#"{"atomic":true,"keys":[]}"#).0
+    };
     assert_eq!(read(&standby), 503, "its objects are from different times");
     for (option, name) in [("--to", "dump"), ("--checkpoint", "checkpoint")] {
         expect_refusal(standby.ombak(&["backup", option, site.path(name).to_str().unwrap()]), "different times");
         assert!(!site.path(name).exists());
     }
+    stop(standby);
+    super::lines::copy(&site, "standby", "copy");
+    let mut copy = site.start("copy", &[]);
+    assert!(copy.warnings().concat().contains("different times") && read(&copy) == 200);
+    let standby = site.standby("standby", &[]);
     std::fs::write(&part, intact).unwrap();
     wait_until_equal(&primary, &standby);
     wait_until("atomic reads work again", || read(&standby) == 200);

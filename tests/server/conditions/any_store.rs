@@ -138,7 +138,8 @@ fn batch(client: &mut Client, query: &str, idempotency_key: Option<&str>, body: 
     let path = format!("/v1/types/maps/buckets/b/write{query}");
     let (status, body, _) = client.send("POST", &path, header.as_deref().as_slice(), &body.to_string());
     assert_eq!(status, 200, "{body}");
-    super::shop::statuses(&serde_json::from_str(&body).unwrap())
+    let results = serde_json::from_str::<Json>(&body).unwrap()["results"].take();
+    results.as_array().unwrap().iter().map(|result| result["status"].as_u64().unwrap()).collect()
 }
 
 fn debit(amount: i64) -> Json {

@@ -74,7 +74,7 @@ impl Shop {
 }
 
 /// The status of each write in the response to a batch.
-pub(super) fn statuses(body: &Json) -> Vec<u64> {
+fn statuses(body: &Json) -> Vec<u64> {
     body["results"].as_array().into_iter().flatten().map(|result| result["status"].as_u64().unwrap()).collect()
 }
 
