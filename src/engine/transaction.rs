@@ -12,7 +12,7 @@ use super::{
 };
 use crate::domain::datatype::condition::Conditions;
 use crate::domain::idempotency::{Fingerprint, IdempotencyKey};
-use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::key::ObjectName;
 use crate::domain::props::BucketProps;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::transactions;
@@ -85,12 +85,12 @@ impl Engine {
         Ok(self.inner.store.abilities().transactions().map(drop)?)
     }
 
-    /// Applies all writes or none. Their objects must be distinct. An idempotency key belongs to a bucket, and all
-    /// writes must have it too. If `returns_objects` is set, this returns the state in which the transaction ended.
+    /// Applies all writes or none. Their objects must be distinct. If there is an idempotency key, all writes
+    /// must have it too. If `returns_objects` is set, this returns the state in which the transaction ended.
     pub(crate) async fn transact(
         &self,
         writes: Vec<(ObjectName, WriteRequest)>,
-        key: Option<(&BucketName, &IdempotencyKey)>,
+        key: Option<&IdempotencyKey>,
         returns_objects: bool,
         receipt: &mut Receipt,
     ) -> Result<Option<ReadView<'_>>, Aborted> {
@@ -106,9 +106,10 @@ impl Engine {
             entries.push(self.plan(name, props, action, guarantees).map_err(Aborted::at(entries.len()))?);
         }
 
-        // No write can have an empty key, so this name has only the idempotency keys of transactions.
-        let owner = key.map(|(bucket, key)| (ObjectName { bucket: bucket.clone(), key: Default::default() }, key));
-        let key = owner.as_ref().map(|(name, key)| KeyedWrite {
+        // The idempotency key belongs to the empty key of the first bucket by name. No other write has that object.
+        let bucket = subjects.iter().map(|(name, ..)| &name.bucket).min_by_key(|it| (&it.bucket_type, &it.bucket));
+        let owner = bucket.map(|bucket| ObjectName { bucket: bucket.clone(), key: Default::default() });
+        let key = owner.as_ref().zip(key).map(|(name, key)| KeyedWrite {
             name,
             id: key.id_for(name),
             fingerprint: fingerprint(entries.iter().filter_map(|entry| entry.key.as_ref())),

@@ -74,15 +74,15 @@ impl Engine {
         &self,
         name: &ObjectName,
         bucket: &DataTypeBucket,
-        update: Update,
+        Update { operation, context, options }: Update,
         guarantees: &UpdateGuarantees,
         sink: Option<&mut (dyn ValueSink + Send)>,
         receipt: &mut Receipt,
     ) -> Result<UpdateOutcome, EngineError> {
-        let data_type = bucket.check_accepts(&update.operation)?;
+        let data_type = bucket.check_accepts(&operation)?;
         let _timer = tally::begin(timed_update(data_type));
         let Planned { mut write, change: mut update, key } =
-            self.plan_update(name, (&bucket.props, data_type), update, guarantees);
+            self.plan_update(name, (&bucket.props, data_type), Update { operation, context, options }, guarantees);
 
         let mut coordinator = Coordinator::default();
         match coordinator.run(&mut write, &mut update, key, receipt).await? {

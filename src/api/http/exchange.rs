@@ -15,6 +15,7 @@ use super::connection::Server;
 use super::error::HttpError;
 use super::request::Head;
 use super::work::AtWork;
+use crate::domain::key::ObjectName;
 use crate::support::budget::Reservation;
 use crate::support::door::Share;
 use crate::support::telemetry::monitor;
@@ -43,8 +44,8 @@ pub(super) struct Held {
     pub(super) closes: bool,
     /// The beginning of the body, while there are monitors.
     pub(super) excerpt: Option<String>,
-    /// The keys of a batch, while there are monitors.
-    pub(super) batch_keys: Vec<Bytes>,
+    /// The bucket type, bucket and key of each object in a batch, while there are monitors.
+    pub(super) batch_keys: Vec<[Bytes; 3]>,
     /// The time for which the request has [waited](Exchange::idle).
     pub(super) idle: Duration,
     /// Why a part of a batch has failed, for the log and monitors.
@@ -57,9 +58,9 @@ impl Held {
         Self { closes: head.is_read() && !body.is_end_stream(), body: Some(body), ..Self::default() }
     }
 
-    pub(super) fn note_batch_keys<'a>(&mut self, keys: impl Iterator<Item = &'a Bytes>) {
+    pub(super) fn note_batch_keys(&mut self, names: impl Iterator<Item = ObjectName>) {
         if monitor::is_on() {
-            self.batch_keys = keys.cloned().collect();
+            self.batch_keys = names.map(|name| [name.bucket.bucket_type, name.bucket.bucket, name.key]).collect();
         }
     }
 

@@ -159,8 +159,8 @@ impl LogEntry {
         match self {
             Self::Delta(_, delta) | Self::Keyed(_, _, delta) => delta.puts.iter().map(payload_bytes).sum(),
             Self::Record(_, value) => value.as_ref().map_or(0, Bytes::len),
-            Self::Transaction(parts) => parts.iter().map(Self::payload_bytes).sum(),
-            Self::Map(_)
+            Self::Transaction(_)
+            | Self::Map(_)
             | Self::ClockBound(_)
             | Self::UsedKeys(_)
             | Self::ForgottenKeys(_)

@@ -123,17 +123,19 @@ impl Sighting {
     pub(crate) fn with_batch_keys(
         bucket: Option<(&[u8], &[u8])>,
         key: Option<&[u8]>,
-        batch_keys: &[Bytes],
+        batch_keys: &[[Bytes; 3]],
         may_fail: bool,
         text: Box<dyn FnOnce() -> String + '_>,
     ) -> Self {
-        let keys = || key.into_iter().chain(batch_keys.iter().map(|key| &key[..]));
         // An Atomix map without a namespace is named like a bucket without a type.
         let named = bucket.map(|(space, name)| (if space.is_empty() { &b"default"[..] } else { space }, name));
+        let in_batch = batch_keys.iter().map(|[space, name, key]| (Some((&space[..], &name[..])), Some(&key[..])));
         let has_names = |queue: &&Arc<Queue>| {
             let RequestFilter { bucket: wanted, key_prefix, .. } = &queue.filter;
-            wanted.as_ref().is_none_or(|(bucket_type, name)| named == Some((bucket_type, name)))
-                && key_prefix.as_ref().is_none_or(|prefix| keys().any(|key| key.starts_with(prefix)))
+            in_batch.clone().chain([(named, key)]).any(|(named, key)| {
+                wanted.as_ref().is_none_or(|(bucket_type, name)| named == Some((bucket_type, name)))
+                    && key_prefix.as_ref().is_none_or(|prefix| key.is_some_and(|key| key.starts_with(prefix)))
+            })
         };
         let queues: Vec<_> =
             QUEUES.read().unwrap_or_else(PoisonError::into_inner).iter().filter(has_names).cloned().collect();

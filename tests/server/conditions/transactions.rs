@@ -91,7 +91,14 @@ fn the_idempotency_key_of_a_transaction_keeps_its_success_or_its_refusal() {
     assert_eq!(send("2", "bob").1["results"][0], json!({ "key": "bob", "status": 204 }));
     assert_eq!(send("2", "bob").1["results"][0], json!({ "key": "bob", "status": 204, "replayed": true }));
     assert_eq!(["1", "2"].map(|id| send(id, "eve").0), [422, 422]);
-    assert_eq!(Client::of(&server).get(&key("maps", "bob"))["value"]["n_counter"], 5);
+    let elsewhere = r#"{"atomic": true, "writes": [{"bucket": "b", "key": "bob", "update": {"n_counter": 1}}]}"#;
+    for url in [BUCKET, "/v1/types/maps/buckets/other"] {
+        assert_eq!(
+            Client::of(&server).send("POST", &format!("{url}/write"), &["Idempotency-Key: 3"], elsewhere).0,
+            200
+        );
+    }
+    assert_eq!(Client::of(&server).get(&key("maps", "bob"))["value"]["n_counter"], 6);
 }
 
 #[test]

@@ -96,7 +96,7 @@ impl Target {
     /// Checks an item of a batch that is not atomic.
     pub(super) fn check_own_bucket(&self) -> Result<(), Problem> {
         if self.bucket_type.is_some() || self.bucket.is_some() {
-            return Err(Mismatch::from(r#"`bucket_type` and `bucket` require "atomic": true"#).into());
+            return Err(Problem::new(Code::INVALID, r#"`bucket_type` and `bucket` require "atomic": true"#));
         }
         Ok(())
     }

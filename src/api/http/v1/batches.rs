@@ -27,7 +27,7 @@ pub(super) async fn get(mut call: Call<'_, '_>) -> Result<Response, Problem> {
     let body = call.json_body().await?;
     let (targets, [is_atomic]) = list(&body, "keys", ["atomic"], Target::read)?;
     let keys: Vec<_> = targets.iter().map(|target| target.key.clone()).collect();
-    call.exchange.held.note_batch_keys(keys.iter());
+    call.exchange.held.note_batch_keys(targets.iter().map(|target| target.name(&call.name.bucket)));
     let Values { mut json, count, .. } = if is_atomic {
         let names: Vec<_> = targets.iter().map(|target| target.name(&call.name.bucket)).collect();
         names.iter().try_for_each(|name| require(&call.access, READ, name))?;
@@ -62,7 +62,7 @@ pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
     let (mut items, [stops_on_failure, is_atomic]) =
         list(&body, "writes", ["stop_on_failure", "atomic"], |item| Item::read(item, &mut counts))?;
     items.iter_mut().for_each(|item| item.writes = counts[&item.target.key]);
-    call.exchange.held.note_batch_keys(counts.keys());
+    call.exchange.held.note_batch_keys(items.iter().map(|item| item.target.name(&call.name.bucket)));
     if stops_on_failure && is_atomic {
         return Err(Problem::new(Code::INVALID, "a batch cannot have both `atomic` and `stop_on_failure`"));
     }

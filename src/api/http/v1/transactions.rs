@@ -27,14 +27,16 @@ pub(super) async fn write(call: Call<'_, '_>, items: &[Item<'_>], body: &[u8]) -
     }
     let lack_contexts: Vec<_> = writes.iter().map(|(_, request)| lacks_context(request)).collect();
 
-    let Call { api, engine, name, parameters, guarantees, receipt, .. } = call;
-    let key = guarantees.idempotency_key.as_ref().filter(|_| !items.is_empty()).map(|key| (&name.bucket, key));
-    let view = engine.transact(writes, key, parameters.returns_body, receipt).await;
+    let Call { api, engine, parameters, guarantees, receipt, .. } = call;
+    let view = engine.transact(writes, guarantees.idempotency_key.as_ref(), parameters.returns_body, receipt).await;
     let view = view.map_err(|Aborted { entry, reason }| {
         let problem = match reason {
             Ok(unmet) => refusal(unmet, entry.is_some_and(|at| lack_contexts[at])),
             Err(error) => error.into(),
         };
+        if problem.code() == Code::KEY_REUSED {
+            return Problem::new(Code::KEY_REUSED, "this idempotency key was used for another transaction");
+        }
         entry.into_iter().fold(problem, Problem::in_entry)
     })?;
     drop(turn);

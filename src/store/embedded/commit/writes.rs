@@ -1,8 +1,8 @@
 //! The steps of a commit, which changes one object or, in a transaction, several.
 
+use std::mem;
 use std::sync::MutexGuard;
 use std::sync::atomic::Ordering;
-use std::{mem, slice};
 
 use super::{Commits, OvertakenWriter, Queue};
 use crate::domain::feed::InFeeds;
@@ -26,8 +26,8 @@ const COPIED_ENTRY_BYTES_MAX: usize = 64 * 1024;
 type Base = (TreeView, Option<Box<StoredObject>>);
 
 /// One write of a commit, and the rows that it changes.
-struct Part {
-    entry: LogEntry,
+struct Part<'a> {
+    entry: &'a mut LogEntry,
     prepared: Prepared,
     /// The copy of the object to which the rows have been extended.
     mirrored: Option<CopyIds>,
@@ -53,7 +53,7 @@ impl Queue {
     }
 
     /// Adds an encoded entry to the next frame. Each of its writes gets a position, and the entry has the last one.
-    #[inline]
+    #[inline(always)]
     fn log(&mut self, encoded: Vec<u8>, writes: usize) -> Result<(), StoreError> {
         for _ in 1..writes {
             self.frame.add(log_entry::FILLER)?;
@@ -84,10 +84,11 @@ impl Commits {
     pub(in crate::store::embedded) fn write_to(
         &self,
         found: Option<Found>,
-        entry: LogEntry,
+        mut entry: LogEntry,
     ) -> Result<LogPosition, StoreError> {
-        let (mut part, encoded) = self.part(found, entry)?;
-        self.apply(slice::from_mut(&mut part), encoded)
+        let mut encoded = Vec::new();
+        let parts = &mut [self.part(found, &mut entry, &mut encoded)?];
+        self.apply(parts, encoded)
     }
 
     /// Makes writes to distinct objects with one entry of the log.
@@ -96,36 +97,40 @@ impl Commits {
     /// When none of them was made.
     pub(in crate::store::embedded) fn write_together(
         &self,
-        entries: Vec<LogEntry>,
+        mut entries: Vec<LogEntry>,
         rows_bytes_max: usize,
     ) -> Result<LogPosition, StoreError> {
         let mut parts = Vec::with_capacity(entries.len());
-        let mut encoded = Vec::with_capacity(entries.len());
+        let mut encoded = vec![Vec::new(); entries.len()];
         let mut rows_bytes = 0;
-        for entry in entries {
-            let (part, bytes) = self.part(None, entry)?;
+        for (entry, encoded) in entries.iter_mut().zip(&mut encoded) {
+            let part = self.part(None, entry, encoded)?;
             rows_bytes += part.prepared.changes.size_bytes();
             if rows_bytes > rows_bytes_max {
                 return Err(StoreError::TooLarge { size_bytes_max: rows_bytes_max });
             }
             parts.push(part);
-            encoded.push(bytes);
         }
         self.apply(&mut parts, log_entry::joined(encoded))
     }
 
     /// Prepares a write, and encodes its entry.
     #[inline(always)]
-    fn part(&self, found: Option<Found>, mut entry: LogEntry) -> Result<(Part, Vec<u8>), StoreError> {
-        let base = self.find(found, &mut entry)?;
-        let encoded = self.encode(&entry)?;
-        let prepared = self.prepare(base, &entry)?;
+    fn part<'a>(
+        &self,
+        found: Option<Found>,
+        entry: &'a mut LogEntry,
+        encoded: &mut Vec<u8>,
+    ) -> Result<Part<'a>, StoreError> {
+        let base = self.find(found, entry)?;
+        *encoded = self.encode(entry)?;
+        let prepared = self.prepare(base, entry)?;
         self.long_keys.check(&self.tree, &prepared.changes)?;
-        Ok((Part { entry, prepared, mirrored: None, feeds: InFeeds::default() }, encoded))
+        Ok(Part { entry, prepared, mirrored: None, feeds: InFeeds::default() })
     }
 
     /// The encoded entry. This comes before the rows, so that an entry that is too large for the log costs little.
-    #[inline]
+    #[inline(always)]
     fn encode(&self, entry: &LogEntry) -> Result<Vec<u8>, StoreError> {
         static NOTHING: LogEntry = LogEntry::UsedKeys(Vec::new());
         let entry = if self.is_unlogged.load(Ordering::Relaxed) { &NOTHING } else { entry };
@@ -168,8 +173,8 @@ impl Commits {
     /// The engine ensures that no other request writes the object, but background work may have changed its header, and
     /// the expiry rules may have changed. If a cleanup is copying the object, the write must be extended to the copy. A
     /// write that needs a sweep cancels the copy instead.
-    #[inline]
-    fn obstacle(&self, queue: &mut Queue, Part { entry, prepared, mirrored, .. }: &Part) -> Option<Obstacle> {
+    #[inline(always)]
+    fn obstacle(&self, queue: &mut Queue, Part { entry, prepared, mirrored, .. }: &Part<'_>) -> Option<Obstacle> {
         if !prepared.queued.is_empty() && queue.copy_for(entry).is_some() {
             queue.copy = None;
         }
@@ -182,8 +187,8 @@ impl Commits {
     }
 
     /// Takes the lock at a moment when all prepared rows are valid.
-    #[inline]
-    fn lock_for(&self, parts: &mut [Part]) -> Result<MutexGuard<'_, Queue>, StoreError> {
+    #[inline(always)]
+    fn lock_for(&self, parts: &mut [Part<'_>]) -> Result<MutexGuard<'_, Queue>, StoreError> {
         let mut overtaken = None;
         loop {
             let mut queue = self.queue();
@@ -200,7 +205,7 @@ impl Commits {
                     drop(queue);
                     // The old rows can be as large as the request, so they are freed first.
                     (part.prepared.changes, part.mirrored) = Default::default();
-                    part.prepared = self.prepare(self.find(None, &mut part.entry)?, &part.entry)?;
+                    part.prepared = self.prepare(self.find(None, part.entry)?, part.entry)?;
                 }
                 Some((Obstacle::Unmirrored(ids), part)) => {
                     drop(queue);
@@ -213,8 +218,9 @@ impl Commits {
         }
     }
 
-    /// Makes prepared writes.
-    fn apply(&self, parts: &mut [Part], mut encoded: Vec<u8>) -> Result<LogPosition, StoreError> {
+    /// Makes prepared writes. Inlining removes the loops for a single write.
+    #[inline(always)]
+    fn apply(&self, parts: &mut [Part<'_>], mut encoded: Vec<u8>) -> Result<LogPosition, StoreError> {
         let mut queue = self.lock_for(parts)?;
         let has_feeds = queue.feeds.is_some();
         if let Some(feeds) = &queue.feeds {
@@ -262,8 +268,8 @@ impl Commits {
     }
 
     /// Tells background work about a write.
-    #[inline]
-    fn note_applied(&self, queue: &mut Queue, Part { entry, prepared, .. }: &mut Part, sequence: SequenceNumber) {
+    #[inline(always)]
+    fn note_applied(&self, queue: &mut Queue, Part { entry, prepared, .. }: &mut Part<'_>, sequence: SequenceNumber) {
         if !prepared.queued.is_empty() {
             prepared.queued.drain(..).for_each(|queued| queue.sweeps.add(queued));
         }
@@ -282,17 +288,18 @@ impl Commits {
     #[cfg(test)]
     pub(in crate::store::embedded) fn write_around(
         &self,
-        entry: LogEntry,
+        mut entry: LogEntry,
         meanwhile: impl FnOnce(),
     ) -> Result<LogPosition, StoreError> {
-        let (part, encoded) = self.part(None, entry)?;
+        let mut encoded = Vec::new();
+        let part = self.part(None, &mut entry, &mut encoded)?;
         meanwhile();
         self.apply(&mut [part], encoded)
     }
 }
 
 /// Adds the rows of feeds to writes, whose positions follow `before`.
-fn add_feed_entries(queue: &mut Queue, parts: &mut [Part], before: LogPosition) {
+fn add_feed_entries(queue: &mut Queue, parts: &mut [Part<'_>], before: LogPosition) {
     for (position, Part { entry, prepared, feeds, .. }) in (before.0 + 1..).map(LogPosition).zip(parts) {
         let Some(name) = entry.object().filter(|_| feeds.any()) else { continue };
         feeds.entries(name).for_each(|name| queue.chunks.add(&name, entry.event(), position, &mut prepared.changes));

@@ -278,7 +278,7 @@ impl Tree {
     }
 
     /// The same for several sets of rows. A row that is in a bulk must not be in another set.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn write_all(
         &self,
         active: &Memtable,

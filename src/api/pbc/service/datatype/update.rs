@@ -36,7 +36,7 @@ pub(in crate::api::pbc::service) async fn update(
     let mut guarantees = UpdateGuarantees::default();
     guarantees.write.idempotency_key = IdempotencyKey::of_request(request.idempotency_key.take(), has_key)?;
     if request.conditional_delete() {
-        return Box::pin(delete(service, bucket_name, *request, &guarantees.write, receipt)).await;
+        return Box::pin(delete(service, bucket_name, request, &guarantees.write, receipt)).await;
     }
     if request.conditional_op.is_some() {
         if request.op.is_some() {
@@ -81,7 +81,7 @@ pub(in crate::api::pbc::service) async fn update(
 async fn delete(
     service: &Service,
     bucket_name: BucketName,
-    request: DtUpdateReq,
+    request: Box<DtUpdateReq>,
     guarantees: &Guarantees,
     receipt: &mut Receipt,
 ) -> Result<Outcome, Refusal> {
