@@ -71,6 +71,7 @@ impl OpenStore {
         let of_original = store.following.take_if(|following| !following.holds_for(objects.identity()));
         if serves && of_original.is_some_and(|following| following.is_resyncing && !following.is_promoted) {
             tracing::warn!(
+                target: "ombak::server",
                 "this is a copy of a standby that was recovering from a gap: its objects are from different times"
             );
             // The record would prevent backups forever. After a failure, the next start tries again.
