@@ -149,7 +149,8 @@ fn debit(amount: i64) -> Json {
 
 #[test]
 fn an_ordered_batch_with_an_invalid_write_applies_none() {
-    let server = Server::start_with(&[("OMBAK_OBJECT_SIZE_BYTES_MAX", "1000"), ("OMBAK_MEMBER_SIZE_BYTES_MAX", "5")]);
+    let mut server =
+        Server::start_with(&[("OMBAK_OBJECT_SIZE_BYTES_MAX", "1000"), ("OMBAK_MEMBER_SIZE_BYTES_MAX", "5")]);
     server.printed(&["props", "set", "maps/b", r#"{"props":{"expire_at_field":"until_register"}}"#]);
     let client = &mut Client::of(&server);
     client.write("POST", &key("maps", "ann"), json!({ "update": { "n_counter": 100 } }));
@@ -173,6 +174,7 @@ fn an_ordered_batch_with_an_invalid_write_applies_none() {
         let credit = json!({ "key": "bob", "update": { "r_register": "v".repeat(5 << 20) } });
         let body = json!({ "stop_on_failure": true, "writes": [debit(30), credit] });
         assert_eq!(batch(client, "", None, &body), [424, 413]);
+        server.expect_warning("a write is larger than");
     }
     assert_eq!(client.get(&key("maps", "ann"))["value"]["n_counter"], 100);
 
