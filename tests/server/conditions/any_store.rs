@@ -236,7 +236,7 @@ fn a_final_refusal_holds_for_every_attempt() {
     assert_eq!(batch(client, "", Some("open"), &transfer), [204, 204]);
     assert_eq!(client.get(path)["value"], json!({ "n_counter": 70, "seen_counter": 1 }));
     assert_eq!(client.send("POST", path, &["Idempotency-Key: 0"], "{}").0, 422);
-    assert_eq!(client.refused("POST", &format!("{path}?final=true"), "{}"), "400 malformed");
+    assert_eq!(client.refused("POST", &format!("{path}?final=true"), "{}"), "422 invalid");
 }
 
 #[test]

@@ -73,6 +73,9 @@ def is_expected(failure, case, response):
     if isinstance(failure, RejectedPositiveData):
         # Whether a condition holds depends on the object.
         body = case.body if isinstance(case.body, dict) else {}
+        if status == 412 and body.get("atomic"):
+            write = body["writes"][response.json()["entry"]]
+            return any(write.get(name) for name in ("require", "if_match", "if_none_match", "context"))
         if status == 412 and (body.get("require") or (name_of(case) == "put" and "context" in body)):
             return True
         return (status == 412 and "If-Match" in headers) or (status in (304, 412) and "If-None-Match" in headers)

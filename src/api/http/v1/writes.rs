@@ -112,7 +112,7 @@ impl Write {
         guarantees: Guarantees,
     ) -> Result<WriteRequest, Problem> {
         if guarantees.is_final && guarantees.idempotency_key.is_none() {
-            return Err(Problem::new(Code::MALFORMED, "final=true requires an idempotency key"));
+            return Err(Problem::new(Code::INVALID, "final=true requires an idempotency key"));
         }
         let parser = Parser { dialect: Dialect::Web, terms_max: TERMS_MAX, map_depth_max: service.map_depth_max };
         let replaces_value = matches!(self, Self::Replace(..));
