@@ -4,11 +4,15 @@
 //! writes.
 #![cfg(target_os = "linux")]
 
+#[path = "../support/archives.rs"]
+mod archives;
 mod cleanup;
 #[path = "../support/grpc_client.rs"]
 #[allow(dead_code, reason = "this test uses its part")]
 mod client;
 mod disk;
+#[path = "../support/dumps.rs"]
+mod dumps;
 mod failures;
 mod journal;
 #[path = "../support/load.rs"]
@@ -19,6 +23,7 @@ mod points;
 mod requests;
 mod run;
 mod strace;
+mod stranded;
 #[path = "../support/mod.rs"]
 mod support;
 mod transactions;

@@ -149,7 +149,7 @@ fn start_after(task: &Task, library: &Path, seed: u64) {
 }
 
 /// The simulated disk is a copy. With a new identity, the server could not be caught using a time or a version twice.
-fn keep_identity(root: &Path) {
+pub fn keep_identity(root: &Path) {
     let file = data(root).join("IDENTITY");
     if let Ok(text) = fs::read_to_string(&file) {
         assert!(text.lines().count() == 3 && text.ends_with('\n'), "IDENTITY is torn: {text:?}");

@@ -64,11 +64,22 @@ impl Run {
 
     /// Runs a plan. [`Expected`] says what the notes in the journal mean.
     pub fn record(&self, plan: &Plan, library: &Path) {
+        self.record_with(plan, library, &[], |_, _| ());
+    }
+
+    /// Does the same with the configuration keys of an archive, and calls `event` during the first life.
+    pub fn record_with(
+        &self,
+        plan: &Plan,
+        library: &Path,
+        env: &[(&str, &str)],
+        mut event: impl FnMut(&Server, &Told),
+    ) {
         let marks = Marks::of(&self.journal);
         let mut known = Expected::default();
         for (life, &(batches, is_killed)) in plan.lives.iter().enumerate() {
             let mut command = self.serve(library);
-            command.envs(plan.env.iter().copied());
+            command.envs(plan.env.iter().chain(env).copied());
             let mut server = self.start(command).unwrap();
             if life > 0 {
                 let connections = check(&mut server.connect(), &known.connections);
@@ -91,6 +102,7 @@ impl Run {
                 if life == 0 {
                     server.create_type(MADE_TYPE, r#"{"allow_mult":false}"#);
                     told.note("type");
+                    event(&server, &told);
                 }
                 puts.join().unwrap();
                 transfers.join().unwrap();
@@ -99,6 +111,9 @@ impl Run {
                 }
             });
             known = told.known.into_inner().unwrap();
+            if !env.is_empty() {
+                assert!(server.warnings().iter().all(|line| line.contains("archiv")), "{:?}", server.warnings());
+            }
             if !is_killed {
                 server.signal("TERM");
             }
@@ -156,6 +171,7 @@ impl Expected {
             ("transacts", []) => self.transactions.sent += 1,
             ("transacted", []) => self.transactions.acknowledged += 1,
             ("type", []) => self.has_type = true,
+            ("outage", []) => {}
             ("shown", [connections @ .., maps, transactions]) => {
                 let connections = connections.chunks(KINDS).map(|shown| shown.try_into().unwrap()).collect();
                 self.shown(&Shown { connections, maps: *maps, transactions: *transactions });

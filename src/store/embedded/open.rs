@@ -79,7 +79,9 @@ impl EmbeddedStore {
         tree.garbage().add(metadata::garbage_bytes(&tree.view()));
         let is_copy = server.is_some() && known_actor.is_some() && identity::is_copy(&dir);
         let actor = known_actor.filter(|_| !is_copy).unwrap_or(options.new_actor);
-        backlog.iter().for_each(|backlog| backlog.recover());
+        // A command without `archive_url` must complete an existing backlog too, before its replay discards the log.
+        let recovering = backlog.clone().unwrap_or_else(|| Arc::new(Backlog::new(&dir, u64::MAX)));
+        recovering.recover(held);
         let replayed = replay(
             &tree,
             recovered,
@@ -87,9 +89,10 @@ impl EmbeddedStore {
             known_actor,
             options.rows,
             options.unflushed_size_bytes_max,
-            backlog.as_deref(),
+            Some(&recovering),
         );
         let Replayed { last: position, left_out, disk_full, unflushed, .. } = replayed.map_err(unreadable)?;
+        recovering.end_replay(position);
         backlog.iter().for_each(|backlog| backlog.resume(position));
         let issued_before = metadata::clock_bound(&tree.view()).map_err(damaged)?;
         let granted_until = first_bound(options.durability, issued_before);

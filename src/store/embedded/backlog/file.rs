@@ -1,6 +1,6 @@
 //! One file of the backlog. While the disk is full, the end of its content is held in memory.
 
-use std::fs::{DirEntry, File};
+use std::fs::{self, DirEntry, File};
 use std::io::{self, BufReader, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -50,8 +50,17 @@ impl BacklogFile {
         }
     }
 
-    /// Describes a file in `dir` without counting its entries. Returns `None` unless it is a backlog file.
-    pub(super) fn found(dir: &Path, entry: &DirEntry) -> io::Result<Option<Self>> {
+    /// Describes the files in `dir`, without counting their entries.
+    pub(super) fn all_in(dir: &Path) -> io::Result<Vec<Self>> {
+        let mut files = Vec::new();
+        for entry in if_found(fs::read_dir(dir))?.into_iter().flatten() {
+            files.extend(if_found(Self::found(dir, &entry?))?.flatten());
+        }
+        Ok(files)
+    }
+
+    /// Returns `None` unless the entry is a backlog file.
+    fn found(dir: &Path, entry: &DirEntry) -> io::Result<Option<Self>> {
         let name = entry.file_name();
         let Some((first, extension @ (EXTENSION | FIRST_EXTENSION))) = name.to_str().and_then(|it| it.split_once('.'))
         else {
@@ -68,18 +77,21 @@ impl BacklogFile {
         }))
     }
 
-    /// Counts the entries of a found file, and truncates it after its last complete commit. Returns the time of that
-    /// commit, or zero.
-    pub(super) fn recover(&mut self) -> io::Result<u64> {
+    /// Counts the entries of a found file, and truncates it after its last complete commit that ends at or before
+    /// `last`. Returns the time of that commit, or zero.
+    pub(super) fn recover(&mut self, last: u64) -> io::Result<u64> {
         let mut input = BufReader::new(File::options().read(true).write(true).open(&self.path)?);
         let (found_bytes, mut time_us) = (std::mem::take(&mut self.disk_bytes), 0);
-        while let Ok(Some(commit)) = Commit::check(&mut input) {
+        while let Ok(Some(commit)) = Commit::check(&mut input)
+            && self.last() + commit.count <= last
+        {
             self.count += commit.count;
             self.disk_bytes += commit.size_bytes;
             time_us = commit.time_us;
         }
         if self.disk_bytes < found_bytes {
             input.get_ref().set_len(self.disk_bytes)?;
+            input.get_ref().sync_data()?;
         }
         self.data_since_us = self.data_since_us.filter(|_| self.count > 0);
         Ok(time_us)
@@ -129,6 +141,25 @@ impl BacklogFile {
             self.follows_loss = false;
         }
         Ok(())
+    }
+}
+
+pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
+    if_found(File::open(dir))?.map_or(Ok(()), |dir| dir.sync_all())
+}
+
+/// Syncs `dir` and its backlog files from a path on. Files may be deleted meanwhile.
+pub(super) fn sync_files(dir: &Path, from: &Path) -> io::Result<()> {
+    for file in BacklogFile::all_in(dir)?.into_iter().filter(|file| file.path.as_path() >= from) {
+        if_found(File::open(file.path))?.map_or(Ok(()), |file| file.sync_data())?;
+    }
+    sync_dir(dir)
+}
+
+fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
     }
 }
 

@@ -1,24 +1,25 @@
 //! The backlog holds the durable writes that have not been archived yet.
 //!
 //! The committer appends each frame of the write-ahead log here too, before its writes are acknowledged, so the log can
-//! reuse its files whatever the archive does. The backlog is never synced.
+//! reuse its files whatever the archive does.
 //!
-//! While the disk is full, new commits are held in memory and uploaded from there. Three rules let a restart recover
-//! them from the write-ahead log:
+//! New commits are not synced. While the disk is full, they are held in memory and uploaded from there. Three rules let a
+//! restart recover them from the write-ahead log, even after a power failure:
 //!
-//! - A flush, after which the log may discard entries, first [writes the backlog to disk](Backlog::prepare_flush).
-//! - Files are written in order, so the content on disk has no holes.
-//! - The last file on disk is never deleted, because it records the position at which the replay continues.
+//! - A flush, after which the log may discard entries, first [makes the backlog durable](Backlog::prepare_flush).
+//! - A restart checks the entries after the last flush, and replaces everything from the first missing one on.
+//! - A file is deleted only when the name of a later one is durable, because it records where the replay continues.
 //!
 //! The backlog is *lost* if it exceeds its limit, if space runs out while uploads are stalled, or after any other I/O
 //! error. The archive then has a gap until its next base backup.
 
 mod commits;
 mod file;
+mod recovery;
 
 use std::collections::VecDeque;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, BufWriter, ErrorKind, Write};
+use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -32,7 +33,6 @@ use super::log_entry;
 use crate::domain::dot::Time;
 use crate::support::receipt::watermark::LogPosition;
 use crate::support::receipt::{FailureKind, StoreError};
-use crate::support::sorting::DynSort;
 use crate::support::wall_clock;
 
 pub(crate) use self::commits::Commit;
@@ -66,6 +66,8 @@ struct State {
     writer: Option<BufWriter<File>>,
     /// An archived file that stays on disk until a later file can be created.
     retained: Option<PathBuf>,
+    /// The path, without extension, of the first file that may have changed since the last sync.
+    unsynced_from: PathBuf,
     /// When the oldest sealed file became the next one to upload.
     waiting_since: Option<Instant>,
     /// The argument of a `skip_through` call that has not been applied yet.
@@ -107,60 +109,6 @@ impl Backlog {
     fn lock(&self) -> MutexGuard<'_, State> {
         // After a panic, a file may lack a commit. Its reader finds that.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Takes over the files of the last process. The data directory must be locked.
-    pub(super) fn recover(&self) {
-        let mut state = self.lock();
-        if let Err(error) = self.read_files(&mut state) {
-            state.lose(format!("reading its files failed: {error}"));
-        }
-        state.waiting_since = Some(Instant::now());
-        drop(self.write_to_disk(&mut state));
-    }
-
-    fn read_files(&self, state: &mut State) -> io::Result<()> {
-        let entries = match fs::read_dir(&self.dir) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-            entries => entries?,
-        };
-        let mut files = Vec::new();
-        for entry in entries {
-            files.extend(BacklogFile::found(&self.dir, &entry?)?);
-        }
-        files.dyn_sort_by_key(|file| file.first);
-        remove_aside(files.drain(..files.iter().rposition(|file| file.follows_loss).unwrap_or(0)).collect());
-        for file in files {
-            if let Some(before) = state.sealed.back_mut() {
-                before.count = file.first - before.first;
-            }
-            state.sealed.push_back(file);
-        }
-        let Some(last) = state.sealed.back_mut() else { return Ok(()) };
-        state.time_us = last.recover()?;
-        state.position = last.last();
-        state.open = state.sealed.pop_back();
-        state.bytes = state.files().map(BacklogFile::size_bytes).sum();
-        Ok(())
-    }
-
-    /// Adds an entry from the write-ahead log at startup, if it is the next one. Each entry becomes a separate commit, so
-    /// that [`skip_through`](Self::skip_through) can cut wherever an archived segment ends.
-    pub(super) fn replay(&self, position: LogPosition, entry: &[u8]) {
-        if position.0 == self.lock().position + 1 {
-            self.append(position, &[&(entry.len() as u32).to_be_bytes(), entry].concat(), || true);
-        }
-    }
-
-    /// Continues after the replay, with a new file.
-    pub(super) fn resume(&self, position: LogPosition) {
-        let mut state = self.lock();
-        if state.position != position.0 {
-            state.lose("it does not match the store, after a power failure or a start without archive_url".to_owned());
-        }
-        state.position = position.0;
-        self.seal_open(&mut state);
-        state.waiting_since = Some(Instant::now());
     }
 
     /// Adds the entries of a frame, each after its length. `has_room` tells whether the disk can spare another file.
@@ -208,7 +156,20 @@ impl Backlog {
                 return Err(StoreError::Failed { kind: FailureKind::DiskFull, reason });
             }
         }
+        self.sync(state);
         Ok(())
+    }
+
+    /// Syncs the changed files and their names. Writes continue meanwhile.
+    fn sync(&self, mut state: MutexGuard<'_, State>) {
+        let unfinished = state.sealed.iter().find(|file| !file.is_on_disk()).or(state.open.as_ref());
+        let Some(next) = unfinished.map(|file| file.path.with_extension("")) else { return };
+        let from = std::mem::replace(&mut state.unsynced_from, next);
+        drop(state);
+        // This includes archived files that are about to be deleted, because a power failure can bring them back.
+        if let Err(error) = file::sync_files(&self.dir, &from) {
+            self.lose(format!("syncing its files failed: {error}"));
+        }
     }
 
     /// Frees its space for the store, unless it is small or uploads are about to free it.
@@ -244,7 +205,7 @@ impl Backlog {
     /// Moves everything from memory to disk. This fails only if the disk is full: any other error loses the backlog.
     fn write_to_disk(&self, state: &mut State) -> io::Result<()> {
         let written = self.write_tails(state);
-        state.take_obsolete().into_iter().for_each(remove_file);
+        self.remove_archived(state.take_obsolete());
         match written {
             Err(error) if !is_disk_full(&error) => {
                 state.lose_after_write(&error);
@@ -282,13 +243,18 @@ impl Backlog {
     pub(crate) fn begin(&self) -> io::Result<()> {
         let mut state = self.lock();
         state.drop_files();
-        state.open = Some(BacklogFile::new(&self.dir, state.position + 1, true));
+        let first = BacklogFile::new(&self.dir, state.position + 1, true);
+        state.unsynced_from = first.path.with_extension("");
+        state.open = Some(first);
         match self.write_tails(&mut state) {
             Err(error) if !is_disk_full(&error) => {
                 state.drop_files();
                 Err(error)
             }
-            _ => Ok(()),
+            _ => {
+                self.sync(state);
+                Ok(())
+            }
         }
     }
 
@@ -316,7 +282,7 @@ impl Backlog {
         let state = &mut *guard;
         if let Some(archived) = state.archived.take() {
             while state.sealed.front().is_some_and(|file| file.last() <= archived) {
-                self.pop_oldest(state).into_iter().for_each(remove_file);
+                self.remove_archived(self.pop_oldest(state));
             }
             if let Some(file) = state.sealed.front_mut().filter(|file| file.first <= archived) {
                 let bytes_before = file.size_bytes();
@@ -329,13 +295,21 @@ impl Backlog {
         state.sealed.front().cloned()
     }
 
-    /// Removes the oldest file, if it is still this one.
+    /// Removes the oldest file, if it is still this one. This waits for the disk.
     pub(crate) fn remove(&self, file: &BacklogFile) {
         let mut state = self.lock();
         if state.sealed.front().is_some_and(|oldest| oldest.path == file.path) {
             let obsolete = self.pop_oldest(&mut state);
             drop(state);
-            obsolete.into_iter().for_each(remove_file);
+            self.remove_archived(obsolete);
+        }
+    }
+
+    fn remove_archived(&self, path: Option<PathBuf>) {
+        if let Some(path) = path {
+            // If the disk keeps failing, the next flush reports that.
+            drop(file::sync_dir(&self.dir));
+            remove_file(path);
         }
     }
 
