@@ -85,12 +85,25 @@ pub(crate) enum Unmergeable {
     RestOfTransaction,
     #[error("the write belongs to a transaction, which Cassandra cannot apply atomically")]
     NoTransactions,
+    #[error("this server's log since the failover is incomplete, and may have had a conflicting write")]
+    MissingLog,
+    #[error("the write could bring back deleted data")]
+    Deleted,
+    #[error("a later write or delete here wins")]
+    Overwritten,
+    #[error("the object has expired")]
+    ExpiredOnBoth,
 }
 
 impl Unmergeable {
     /// Whether skipping the write loses something that the operator may want.
     pub(crate) fn is_reported(self) -> bool {
-        !matches!(self, Self::Discarded | Self::Renewed)
+        !matches!(self, Self::Discarded | Self::Renewed) && !self.is_obsolete()
+    }
+
+    /// Whether the write would have no effect by now, even without the failover.
+    pub(crate) fn is_obsolete(self) -> bool {
+        matches!(self, Self::Overwritten | Self::ExpiredOnBoth)
     }
 }
 
@@ -121,13 +134,6 @@ impl StrandedWrite {
     /// Whether the write removes an expired object that was renewed on the primary.
     pub(crate) fn expires_renewed(&self, seen: &LiveCells) -> bool {
         self.delta.is_expiry() && !surviving(seen.all(), &self.floors()).data_type_clock().is_empty()
-    }
-
-    /// Whether this updates an object in which the primary has no older write. Only the primary's log can show that such
-    /// an object has not expired.
-    pub(crate) fn updates_unknown_object(&self, seen: &LiveCells) -> bool {
-        self.delta.puts.iter().any(|cell| cell.key.is_root_presence())
-            && seen.data_type_clock().entries().iter().all(|(_, time)| *time > self.delta.dot.time)
     }
 
     /// Cells with another dot come from an import, or from an earlier merge that has already subtracted the offsets.

@@ -10,10 +10,10 @@ use super::object_locks::ObjectLock;
 use super::{Engine, EngineError};
 use crate::domain::cell::{Cell, Path};
 use crate::domain::delta::Delta;
-use crate::domain::divergence;
+use crate::domain::divergence::{self, MergeRules};
 use crate::domain::dot::Time;
 use crate::domain::idempotency::UsedKey;
-use crate::domain::key::{LEDGER_TYPE, ObjectName};
+use crate::domain::key::{BucketName, LEDGER_TYPE, ObjectName};
 use crate::domain::selection::{LiveCells, Selection};
 use crate::domain::stranded::{KeyUse, Outcome, StrandedWrite, Unmergeable};
 use crate::store::used_keys::{Attempt, KeyLimits, KeyedWrite, Reserved};
@@ -34,6 +34,16 @@ impl Engine {
             Some(props) => props.is_consistent().then_some(Unmergeable::ConsistentType),
             None => Some(Unmergeable::MissingType),
         }
+    }
+
+    pub(crate) fn merge_rules(&self, bucket: &BucketName) -> MergeRules {
+        MergeRules::new(&self.buckets().props(bucket).unwrap_or_default(), self.inner.expiry_in(bucket))
+    }
+
+    /// The [values](Selection::values) of an object, even if it has expired.
+    pub(crate) async fn stored_values(&self, name: &ObjectName) -> Result<LiveCells, EngineError> {
+        let demand = self.inner.majority_in(&name.bucket);
+        Ok(self.inner.store.read(name, &Selection::values(), demand, &mut Receipt::default()).await?.cells)
     }
 
     /// Merges a write, unless an earlier call has done so. The caller passes the writes of each bucket type in order,
@@ -97,7 +107,7 @@ impl Engine {
     /// then passes each to [`merge_stranded`](Self::merge_stranded), as skipped or with a used key, for the ledger.
     pub(crate) async fn merge_transaction(
         &self,
-        writes: &[(ObjectName, StrandedWrite)],
+        writes: &[&(ObjectName, StrandedWrite)],
         logged: KeyUse,
         is_dry_run: bool,
         receipt: &mut Receipt,
@@ -268,15 +278,12 @@ impl<'a> WriteMerge<'a> {
         seen: &LiveCells,
         offsets: &LiveCells,
     ) -> Result<(Outcome, Option<Delta>), EngineError> {
-        let Self { engine, name, write, logged, is_dry_run } = *self;
+        let Self { engine, name, write, is_dry_run, .. } = *self;
         let inner = &engine.inner;
-        let may_have_expired = logged == KeyUse::Unknown && inner.expiry_in(&name.bucket).is_on();
         let (dot, retention) = (inner.clock.draw()?, inner.key_limits.retention);
         let mut outcome = key_use.map_or_else(Outcome::Skipped, |it| write.outcome(seen, it, dot.actor, retention));
         if !matches!(outcome, Outcome::Skipped(_)) && write.expires_renewed(seen) {
             outcome = Outcome::Skipped(Unmergeable::Renewed);
-        } else if outcome == Outcome::Merged && may_have_expired && write.updates_unknown_object(seen) {
-            outcome = Outcome::Skipped(Unmergeable::Expired);
         }
         let props = inner.buckets.props(&name.bucket);
         Ok((outcome, if is_dry_run { None } else { write.resolve(outcome, (seen, offsets), props.as_deref(), dot) }))

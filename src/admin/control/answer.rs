@@ -20,7 +20,7 @@ use super::request::Request;
 use super::security::{administer, refusal_without_search};
 use super::{bucket_types, checkpoint, compact, dump_stream, jsonl, merge, monitor, props_warnings, riak, standby};
 use crate::api::riak::{property_json, props_reasons, stats};
-use crate::backup::archive::PromotionMode;
+use crate::backup::archive::{MergeOptions, PromotionMode};
 use crate::backup::transfer::jsonl::ImportOptions;
 use crate::domain::key::BucketName;
 use crate::domain::props::BucketProps;
@@ -228,7 +228,11 @@ async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Re
             served.archive.confirm_departures(is_forced).map_or_else(Answer::failed, Answer::done)
         }
         Request::Merge { history, is_dry_run, is_forced } => {
-            Answer::Stream(Box::new(move |on, to| Box::pin(merge::serve(history, is_dry_run, is_forced, on, to))))
+            let options = MergeOptions { history, is_dry_run, is_forced, skips_deleted: false };
+            Answer::Stream(Box::new(move |on, to| Box::pin(merge::serve(options, on, to))))
+        }
+        Request::MergeWith { options } => {
+            Answer::Stream(Box::new(move |on, to| Box::pin(merge::serve(options, on, to))))
         }
         Request::MapBackup { standby } => Answer::Progress(Box::new(|on, to| Box::pin(standby::feed(standby, on, to)))),
         Request::Compact => Answer::Progress(Box::new(|on, to| Box::pin(compact::serve(on, to)))),

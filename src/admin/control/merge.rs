@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 
 use super::connection::{Connection, Served, while_there};
 use super::socket::write_unhurried;
-use crate::backup::archive::{Merge, MergeSummary};
+use crate::backup::archive::{Merge, MergeOptions, MergeSummary};
 
 /// The merge pauses while this many lines wait for the client.
 const LINES_MAX: usize = 64;
@@ -21,15 +21,9 @@ pub(crate) enum MergeReply {
     Failed { reason: String },
 }
 
-pub(super) async fn serve(
-    history: u64,
-    is_dry_run: bool,
-    is_forced: bool,
-    served: &Served,
-    connection: &mut Connection,
-) -> io::Result<()> {
+pub(super) async fn serve(options: MergeOptions, served: &Served, connection: &mut Connection) -> io::Result<()> {
     let (Connection { reader, writer }, (lines, mut listed)) = (connection, mpsc::channel(LINES_MAX));
-    let merge = Merge { engine: &served.admin.engine, history, is_dry_run, is_forced, lines };
+    let merge = Merge { engine: &served.admin.engine, options, lines };
     let merging = async { io::Result::Ok(served.archive.merge(merge).await) };
     let listing = async {
         while let Some(text) = listed.recv().await {

@@ -9,6 +9,7 @@ use super::admin::types::inspection::Inspection;
 use super::admin::types::map::{MapChange, MapPlace, StandbyRequest};
 use super::admin::types::wire_bytes::WireBytes;
 use super::message::security::SecurityWords;
+use crate::backup::archive::MergeOptions;
 use crate::backup::transfer::jsonl::ImportOptions;
 use crate::backup::transfer::riak::Plan;
 use crate::support::telemetry::monitor::RequestFilter;
@@ -90,6 +91,8 @@ requests! {
     "map_backup": MapBackup { standby: StandbyRequest },
     "compact": Compact,
     "merge": Merge { history: u64, is_dry_run: bool, is_forced: bool },
+    /// This has its own name, because a 0.5.0 server ignores unknown fields of `Merge`.
+    "merge_with": MergeWith { options: MergeOptions },
     "backup": Backup { format: u32, without_security: bool },
     "pin_tables": PinTables,
     "export": Export { bucket: Option<(Bytes, Bytes)> },

@@ -9,7 +9,7 @@ use super::directory::failed;
 use crate::admin::cli::{CliError, ListPrinter, Outcome, warn};
 use crate::admin::config::parse_history;
 use crate::admin::control::{self, MergeReply, Request, explain_unsupported};
-use crate::backup::archive::MergeSummary;
+use crate::backup::archive::{MergeOptions, MergeSummary};
 
 const HELP: &str = "\
 The conditions of the writes are not checked again, so Ombak never merges automatically. You can repeat the command
@@ -27,11 +27,21 @@ pub(crate) struct MergeArgs {
     /// Also merge counters that Ombak 0.4.0 may have replaced. `--dry-run` marks their keys with `check`
     #[arg(long)]
     force: bool,
+    /// Skip objects that would come back after a delete. `--dry-run` marks their keys with `revive`
+    #[arg(long)]
+    skip_deleted: bool,
 }
 
 impl MergeArgs {
     pub(super) async fn run(&self, data_dir: &Path) -> Result<Outcome, CliError> {
-        let request = Request::Merge { history: self.history, is_dry_run: self.dry_run, is_forced: self.force };
+        let Self { history, dry_run: is_dry_run, force: is_forced, skip_deleted: skips_deleted } = *self;
+        let (request, feature) = match skips_deleted {
+            true => {
+                let options = MergeOptions { history, is_dry_run, is_forced, skips_deleted };
+                (Request::MergeWith { options }, "--skip-deleted")
+            }
+            false => (Request::Merge { history, is_dry_run, is_forced }, "merges"),
+        };
         let (mut replies, mut list) = (control::send(data_dir, &request).await?, ListPrinter::new("keys", false));
         loop {
             match replies.next_of_kind().await {
@@ -41,7 +51,7 @@ impl MergeArgs {
                     list.flush()?;
                 }
                 Ok(MergeReply::Done { summary }) => return Ok(self.outcome(&summary)),
-                Ok(MergeReply::Failed { reason }) => return Err(failed(explain_unsupported(reason, "merges"))),
+                Ok(MergeReply::Failed { reason }) => return Err(failed(explain_unsupported(reason, feature))),
                 Err(error) if error.is_cut_off() => {
                     return Err(failed("the server has stopped: start it, and run the command again"));
                 }
@@ -51,21 +61,27 @@ impl MergeArgs {
     }
 
     fn outcome(&self, summary: &MergeSummary) -> Outcome {
-        let (&MergeSummary { merged, present, skipped, has_gap, was_dismissed }, history) = (summary, self.history);
+        let MergeSummary { merged, present, skipped, obsolete, has_revivals, has_gap, was_dismissed } = *summary;
+        let history = self.history;
         if merged > 0 {
             warn("conditions are not checked again, so merged writes can break a limit that each server enforced");
+        }
+        if has_revivals {
+            let advice = if self.dry_run { "to leave them out, add --skip-deleted" } else { "check their values" };
+            warn(&format!("the keys that are marked with `revive` bring back deleted data: {advice}"));
         }
         if was_dismissed {
             warn("writes that were merged or dismissed earlier are left out: `ombak restore --history` can read them");
         }
-        if merged + present + skipped == 0 && !was_dismissed && !has_gap {
+        if merged + present + skipped + obsolete == 0 && !was_dismissed && !has_gap {
             warn("if the former primary did not stop cleanly, start it so that it uploads its last writes");
         }
         if has_gap {
             warn("later writes are missing from this history's log, and cannot be merged: see `ombak archive status`");
         }
         let verb = if self.dry_run { "to merge" } else { "merged" };
-        let text = format!("Stranded writes: {merged} {verb}, {present} already present, {skipped} skipped\n");
+        let dropped = if obsolete > 0 { format!(", {obsolete} obsolete") } else { String::new() };
+        let text = format!("Stranded writes: {merged} {verb}, {present} already present, {skipped} skipped{dropped}\n");
         if summary.is_complete() {
             return Outcome::done(text);
         }

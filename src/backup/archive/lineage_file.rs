@@ -93,6 +93,7 @@ pub(super) fn write(dir: &Path, lineage: &Lineage) -> Result<(), ArchiveError> {
     let swap = || {
         let content = serde_json::to_vec(lineage)?;
         DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+        File::open(dir.join(".."))?.sync_all()?;
         overwrite(&spare, &content)?;
         // The second link keeps the disk space of the replaced file.
         let is_kept = remove(&old).and_then(|()| fs::hard_link(&current, &old)).is_ok();

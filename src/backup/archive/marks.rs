@@ -1,6 +1,8 @@
 //! Marks are small files through which servers signal each other (`archive-format.md#marks`). Each has its own name, so
 //! a delayed request cannot overwrite a later mark.
 
+use super::time::Moment;
+
 pub(super) const MARKS: &str = "marks";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +21,7 @@ pub(super) enum Mark {
     Pong(u64),
     /// An operator has dismissed the reports about this history.
     Dismissed(Dismissal),
+    Merged(MergeMark),
     /// An operator has confirmed that this history's line is a separate database.
     Separate,
     /// Retention has deleted this superseded history's data.
@@ -32,6 +35,20 @@ pub(super) struct Dismissal {
     pub(super) archived_end: u64,
     /// The highest position that the history was known to have reached. It is 0 only if no writes were dismissed.
     pub(super) known_end: u64,
+}
+
+/// A merge has passed a range of this history's log. That counts only for a primary that has the receiver's log up to
+/// `position`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct MergeMark {
+    pub(super) after: u64,
+    pub(super) end: u64,
+    /// The number of writes in the range that remain stranded.
+    pub(super) skipped: u64,
+    /// The history that has received the other writes.
+    pub(super) receiver: u64,
+    pub(super) position: u64,
+    pub(super) time: Moment,
 }
 
 /// The latest marks of a history.
@@ -59,6 +76,9 @@ impl Mark {
             Self::Dismissed(Dismissal { archived_end, known_end }) => {
                 format!("{MARKS}/dismissed-{archived_end}-{known_end}")
             }
+            Self::Merged(MergeMark { after, end, skipped, receiver, position, time }) => {
+                format!("{MARKS}/merged-{after}-{end}-{skipped}-{receiver}-{position}-{}", time.0)
+            }
             Self::Separate => format!("{MARKS}/separate"),
         }
     }
@@ -74,6 +94,9 @@ impl Mark {
             ("ping", &[number]) => Self::Ping(number),
             ("pong", &[number]) => Self::Pong(number),
             ("dismissed", &[archived_end, known_end]) => Self::Dismissed(Dismissal { archived_end, known_end }),
+            ("merged", &[after, end, skipped, receiver, position, time]) => {
+                Self::Merged(MergeMark { after, end, skipped, receiver, position, time: Moment(time) })
+            }
             ("separate", []) => Self::Separate,
             ("left", &[start]) => Self::Left(start),
             ("pruned", []) => Self::Pruned,
@@ -103,7 +126,7 @@ impl Marks {
                 Mark::Separate => marks.is_separate = true,
                 Mark::Left(start) => marks.last_left = marks.last_left.max(Some(start)),
                 Mark::Pruned => marks.is_pruned = true,
-                Mark::Ping(_) => {}
+                Mark::Ping(_) | Mark::Merged(_) => {}
             }
         }
         marks
@@ -132,7 +155,7 @@ impl Marks {
                 start < self.starts.saturating_sub(KEPT)
             }
             Mark::Ping(number) | Mark::Pong(number) => number < self.pongs.saturating_sub(KEPT),
-            Mark::Pruned | Mark::Dismissed(_) | Mark::Separate => false,
+            Mark::Pruned | Mark::Dismissed(_) | Mark::Merged(_) | Mark::Separate => false,
         }
     }
 }

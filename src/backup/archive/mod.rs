@@ -50,7 +50,7 @@ pub(crate) use self::failover::{Options, Promoted};
 pub(crate) use self::following::Following;
 pub(crate) use self::lineage_file::LineageFile;
 pub(crate) use self::log::{LogCoverage, LogQuery, LoggedWrite};
-pub(crate) use self::merge::{Merge, MergeSummary};
+pub(crate) use self::merge::{Merge, MergeOptions, MergeSummary};
 pub(crate) use self::names::Point;
 pub(crate) use self::plan::Plan;
 pub(crate) use self::replay::{MapTarget, Replay};

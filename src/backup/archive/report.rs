@@ -115,11 +115,15 @@ fn primary_problem(status: &Status, has_archive: bool) -> Option<String> {
     let mut stranded = Vec::from_iter(&status.stranded);
     stranded.dyn_sort_by_key(|(_, stranded)| stranded.since);
     let stranded = stranded.into_iter().map(|(id, stranded)| {
+        let advice = match stranded.is_skipped {
+            true => format!(
+                "List them with `ombak archive merge --history {id:016x} --dry-run`, \
+                repeat those that you need, and"
+            ),
+            false => format!("Run `ombak archive merge --history {id:016x}`, or"),
+        };
         let stranded = stranded.describe(&format!("history {id:016x}"), "this server");
-        format!(
-            "{stranded}. Run `ombak archive merge --history {id:016x}`, or give them up with `ombak archive dismiss \
-             --history {id:016x}`"
-        )
+        format!("{stranded}. {advice} give them up with `ombak archive dismiss --history {id:016x}`")
     });
     status
         .conflict

@@ -63,8 +63,8 @@ impl Survey {
         let mut surveys = Vec::new();
         for node in nodes {
             let mut survey = Self::of(&History::new(storage.clone(), node.id), tree, node).await?;
-            if let Some(&(_, cut)) = cuts.iter().find(|(superseded, _)| superseded.id == node.id) {
-                survey.stranded = WriteCounter::default().stranded(storage, node, cut).await?;
+            if let Some(&cut) = cuts.iter().find(|cut| cut.node.id == node.id) {
+                survey.stranded = WriteCounter::default().stranded(storage, cut).await?;
             }
             surveys.push(survey);
         }

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 
 use futures_util::StreamExt;
 
+use super::decide::losses::{Cut, cut_off};
 use super::error::{ArchiveError, collect_fault};
 use super::history::History;
-use super::marks::{Dismissal, Mark};
+use super::marks::{Dismissal, Mark, MergeMark};
 use super::segment::{SegmentReader, download};
 use super::storage::Storage;
 use super::time::Moment;
@@ -38,6 +39,8 @@ pub(super) struct Stranded {
     pub(super) is_whole_history: bool,
     /// Whether the history's primary has left the archive, and so may have any number of further writes.
     pub(super) has_left: bool,
+    /// Whether a merge has already skipped all these writes.
+    pub(super) is_skipped: bool,
 }
 
 /// Remembers, for each history, the position that it counts from and the segments that it has counted.
@@ -63,6 +66,8 @@ impl Stranded {
                 "an unknown number of writes may be stranded in {history}. Ombak cannot determine which of its writes \
                  {successor} lacks, usually because a dump or checkpoint was restored"
             ),
+            1 if self.is_skipped => format!("1 write that a merge has skipped is stranded in {history}"),
+            count if self.is_skipped => format!("{count} writes that a merge has skipped are stranded in {history}"),
             1 => format!("1 write may be stranded in {history}, and missing from {successor}"),
             count => format!("up to {count} writes are stranded in {history}, and missing from {successor}"),
         }
@@ -70,31 +75,22 @@ impl Stranded {
 }
 
 impl WriteCounter {
-    /// Counts the writes after `cut` (all writes without it), except dismissed writes that the archive still lacks.
-    pub(super) async fn stranded(
-        &mut self,
-        storage: &Storage,
-        node: &Node,
-        cut: Option<u64>,
-    ) -> Result<Option<Stranded>, ArchiveError> {
-        let mut written = self.archived_after(storage, node, cut.unwrap_or(0)).await?;
+    /// Counts the writes that remain stranded, except dismissed writes that the archive still lacks.
+    pub(super) async fn stranded(&mut self, storage: &Storage, cut: Cut<'_>) -> Result<Option<Stranded>, ArchiveError> {
+        let Cut { node, after, partial_merge, undone_until } = cut;
+        let after = partial_merge.map(|mark| mark.end).or(after);
+        let mut written = self.archived_after(storage, node, after.unwrap_or(0)).await?;
         if node.known_end() > node.folder.marks.dismissed.unwrap_or_default().known_end {
             written.extend_to(node.known_end());
         }
-        let Written { count, since, .. } = written;
+        written.extend_to(undone_until);
         let has_left = node.has_unarchived_primary() && node.folder.marks.dismissed_writes().is_none();
-        let count = count.max(has_left.into());
-        let stranded = match cut {
-            Some(_) => Stranded { count, since, is_whole_history: false, has_left },
-            // A history that has uploaded nothing yet still has the data that it inherited.
-            None => Stranded {
-                count: count.max(node.may_have_data().into()),
-                since: None,
-                is_whole_history: true,
-                has_left,
-            },
-        };
-        Ok((stranded.count > 0).then_some(stranded))
+        let is_whole_history = after.is_none();
+        // A history that has uploaded nothing yet still has the data that it inherited.
+        let unmerged = written.count.max((has_left || (is_whole_history && node.may_have_data())).into());
+        let count = unmerged + partial_merge.map_or(0, |mark| mark.skipped);
+        let since = written.since.filter(|_| !is_whole_history && partial_merge.is_none());
+        Ok((count > 0).then_some(Stranded { count, since, is_whole_history, has_left, is_skipped: unmerged == 0 }))
     }
 
     /// Counts the writes after a position, including those that the archive is known to lack.
@@ -133,6 +129,24 @@ pub(super) async fn archived_end(storage: &Storage, node: &Node) -> Result<u64, 
     Ok(segments.iter().map(|segment| segment.end.position).fold(from, u64::max))
 }
 
+/// Ends the reports about the stranded writes up to `end`, except for the `skipped` ones. The `receiver` must have
+/// archived the merged writes.
+pub(super) async fn mark_merged(
+    storage: &Storage,
+    cut: Cut<'_>,
+    end: u64,
+    skipped: u64,
+    receiver: &Node,
+    time: Moment,
+) -> Result<(), ArchiveError> {
+    if Some(end) <= cut.after || cut.partial_merge.is_some_and(|mark| (mark.end, mark.skipped) == (end, skipped)) {
+        return Ok(());
+    }
+    let position = archived_end(storage, receiver).await?;
+    let mark = MergeMark { after: cut.after.unwrap_or(0), end, skipped, receiver: receiver.id, position, time };
+    History::new(storage.clone(), cut.node.id).mark(Mark::Merged(mark)).await
+}
+
 /// Records that an operator knows about a history's conflict or stranded writes. Later writes are reported again.
 /// Returns whether the history now counts as a separate database.
 pub(crate) async fn dismiss(storage: &Storage, id: u64) -> Result<bool, ArchiveError> {
@@ -154,6 +168,12 @@ pub(crate) async fn dismiss(storage: &Storage, id: u64) -> Result<bool, ArchiveE
         false => Dismissal { archived_end: archived_end(storage, node).await?, known_end: node.known_end().max(1) },
     };
     let history = History::new(storage.clone(), id);
+    // The `dismissed` mark does not cover writes that were merged and have been lost again.
+    for current in tree.candidates() {
+        for cut in cut_off(&tree, current).into_iter().filter(|cut| cut.node.id == id && cut.undone_until > 0) {
+            mark_merged(storage, cut, cut.undone_until, 0, current, Moment::now()).await?;
+        }
+    }
     if is_main {
         history.mark(Mark::Separate).await?;
     }

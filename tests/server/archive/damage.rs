@@ -185,6 +185,27 @@ fn a_backlog_that_a_power_failure_has_torn_is_mended_from_the_log_or_is_a_gap() 
 }
 
 #[test]
+fn a_backlog_is_aligned_with_the_write_ahead_log_even_by_a_command_without_the_archive() {
+    for is_log_shorter in [false, true] {
+        let site = Site::in_directory();
+        let env = [("OMBAK_ARCHIVE_INTERVAL_MS", "1h"), ("OMBAK_DELETE_MODE", "keep")];
+        let server = site.primary("data", &env);
+        wait_until_shipped(&server);
+        make(&server, 0..20);
+        let unsynced = files(&site.path(if is_log_shorter { "data/log" } else { "data/backlog" }));
+        let saved = Vec::from_iter(unsynced.iter().map(|file| fs::read(file).unwrap()));
+        make(&server, 20..40);
+        drop(server);
+        unsynced.iter().zip(saved).for_each(|(file, content)| fs::write(file, content).unwrap());
+        succeeded(site.command("data").arg("compact").output().unwrap());
+        let server = site.primary("data", &env);
+        wait_until_shipped(&server);
+        assert_eq!(site.restored(&[]), State::after(if is_log_shorter { 20 } else { 40 }));
+        assert_eq!(metric(&server, "gaps_total"), Some(0.0));
+    }
+}
+
+#[test]
 fn the_archive_of_format_1_is_verified_and_restored() {
     let site = Site {
         url: concat!("file://", env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/archive-1").to_owned(),

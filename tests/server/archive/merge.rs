@@ -14,15 +14,15 @@ use crate::support::{Env, Server, text, wait_until};
 use crate::v1::{Client, key};
 
 /// Two primaries with a common past.
-struct Fork {
-    winner: Server,
-    loser: Server,
-    history: String,
-    site: Site,
+pub(super) struct Fork {
+    pub winner: Server,
+    pub loser: Server,
+    pub history: String,
+    pub site: Site,
 }
 
 impl Fork {
-    fn after(env: Env, prepare: impl FnOnce(&Server)) -> Self {
+    pub fn after(env: Env, prepare: impl FnOnce(&Server)) -> Self {
         let site = Site::in_directory();
         let original = site.primary("loser", env);
         prepare(&original);
@@ -34,23 +34,23 @@ impl Fork {
         Self { history: history_of(&loser), winner, loser, site }
     }
 
-    fn resolve(&self) {
+    pub fn resolve(&self) {
         wait_until_shipped(&self.loser);
         self.winner.printed(&["promote", "--force"]);
         wait_for_status(&self.winner, &format!("ombak archive merge --history {}", self.history));
     }
 
-    fn merge(&self, options: &[&str]) -> Output {
+    pub fn merge(&self, options: &[&str]) -> Output {
         self.winner.ombak(&[&["archive", "merge", "--history", &self.history], options].concat())
     }
 
     #[track_caller]
-    fn expect_skip(&self, reason: &str) {
+    pub fn expect_skip(&self, reason: &str) {
         let output = self.merge(&[]);
         assert!(output.status.code() == Some(3) && text(&output.stdout).contains(reason), "{output:?}");
     }
 
-    fn restart_winner(&mut self, env: Env) {
+    pub fn restart_winner(&mut self, env: Env) {
         self.winner.kill();
         self.winner = self.site.primary("winner", env);
         self.winner.warnings();
@@ -58,19 +58,19 @@ impl Fork {
 }
 
 #[track_caller]
-fn post(server: &Server, name: &str, idempotency_key: Option<&str>, body: Json) {
+pub(super) fn post(server: &Server, name: &str, idempotency_key: Option<&str>, body: Json) {
     let header = idempotency_key.map(|key| format!("Idempotency-Key: {key}"));
     let response = Client::of(server).send("POST", &key("maps", name), header.as_deref().as_slice(), &body.to_string());
     assert_eq!(response.0, 204, "{response:?}");
 }
 
 #[track_caller]
-fn add(server: &Server, name: &str, idempotency_key: Option<&str>, amount: i64) {
+pub(super) fn add(server: &Server, name: &str, idempotency_key: Option<&str>, amount: i64) {
     post(server, name, idempotency_key, json!({ "update": { "n_counter": amount } }));
 }
 
 #[track_caller]
-fn value(server: &Server, name: &str) -> Json {
+pub(super) fn value(server: &Server, name: &str) -> Json {
     Client::of(server).get(&key("maps", name))["value"].take()
 }
 
@@ -400,7 +400,8 @@ fn an_expired_write_does_not_change_a_new_object() {
     fork.restart_winner(&[("OMBAK_EXPIRE_AFTER_MS_DEFAULT", "3s")]);
     wait_until("the map has expired", || Client::of(&fork.winner).text("GET", &key("maps", "k"), "").0 == 404);
     add(&fork.winner, "k", None, 1);
-    fork.expect_skip("may have expired");
+    assert!(succeeded(fork.merge(&[])).contains("0 merged, 0 already present, 0 skipped, 1 obsolete"));
+    assert!(!status(&fork.winner).contains("stranded"));
 }
 
 #[test]

@@ -14,6 +14,7 @@ mod health;
 mod legacy;
 mod lines;
 mod merge;
+mod merge_judgement;
 mod mistakes;
 mod mounts;
 mod resync;

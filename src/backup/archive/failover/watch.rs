@@ -87,10 +87,11 @@ impl<'a, L: Local> Watch<'a, L> {
             fenced = fenced.and(self.history.sibling(id).create_json(PROMOTED, &promotion).await.map(drop));
         }
         let mut stranded = BTreeMap::new();
-        for (node, cut) in cut_off(tree, own) {
+        for cut in cut_off(tree, own) {
+            let node = cut.node;
             self.unrelated.remove(&node.id);
             if !self.settled.contains(&node.id) {
-                match self.counter.stranded(self.history.storage(), node, cut).await? {
+                match self.counter.stranded(self.history.storage(), cut).await? {
                     None if fault::is_planted("miss-late-writes") => self.settled.extend([node.id]),
                     None => self.settled.extend(node.folder.end.map(|_| node.id)),
                     Some(writes) => stranded.extend([(node.id, writes)]),

@@ -6,26 +6,28 @@ mod writer;
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use self::overlap::Overlap;
-use self::source::concurrent_log;
 use self::writer::Writer;
 use super::error::ArchiveError;
-use super::failover::{Local, Server};
+use super::failover::{Local, Server, Status};
 use super::following::Following;
 use super::names::Point;
 use super::plan::{Leg, Limit};
 use super::replica::Replica;
 use super::storage::Storage;
+use super::time::Moment;
 use super::tree::{Node, Tree, TreeReader};
+use super::write_count::mark_merged;
 use crate::engine::Engine;
 
-pub(super) use self::source::StrandedLog;
+pub(super) use self::source::{ConcurrentLog, StrandedLog};
 pub(crate) use self::writer::MergeSummary;
 
-/// The keys and objects of this many writes are held in memory, which takes about 70 MB.
+/// The keys and objects of this many writes are held in memory, which takes about 110 MB.
 const WRITES_PER_ROUND: u64 = 450_000;
 const UPLOAD_TIME_MAX: Duration = Duration::from_secs(60);
 /// How long a merge waits for `ombak status` to reflect it.
@@ -36,12 +38,19 @@ const UNCERTAIN: &str = "both servers have changed the counters of some keys, an
     with `check`. If your clients only increment them, merge with `--force`. If a PUT or an import may have replaced \
     them, save their current values first, and correct them after the merge";
 
-pub(crate) struct Merge<'a> {
-    pub(crate) engine: &'a Engine,
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct MergeOptions {
     pub(crate) history: u64,
     pub(crate) is_dry_run: bool,
     /// Whether to merge objects that may have unmarked replacements.
     pub(crate) is_forced: bool,
+    /// Whether to skip objects that would come back after a delete.
+    pub(crate) skips_deleted: bool,
+}
+
+pub(crate) struct Merge<'a> {
+    pub(crate) engine: &'a Engine,
+    pub(crate) options: MergeOptions,
     /// Receives the lines that list keys.
     pub(crate) lines: mpsc::Sender<String>,
 }
@@ -58,11 +67,11 @@ impl Merge<'_> {
         for (storage, own) in Vec::from_iter(written.into_iter().chain(followed)) {
             let storage = storage.patient();
             let tree = TreeReader::new(&storage).read_all().await?;
-            if let Some((own, node)) = tree.node(own).zip(tree.node(self.history)) {
-                let writer = Writer::new(self.engine, self.history, self.is_dry_run, records, self.lines.clone());
+            if let Some((own, node)) = tree.node(own).zip(tree.node(self.options.history)) {
+                let writer = Writer::new(self.engine, self.options, records, self.lines.clone());
                 return self.merge(server, writer, (&storage, &tree), own, node).await;
             }
-            error = ArchiveError::NoHistory { url: storage.url().to_owned(), id: self.history };
+            error = ArchiveError::NoHistory { url: storage.url().to_owned(), id: self.options.history };
         }
         Err(error)
     }
@@ -75,9 +84,10 @@ impl Merge<'_> {
         own: &Node,
         node: &Node,
     ) -> Result<MergeSummary, ArchiveError> {
-        let was_dismissed = node.folder.marks.dismissed_writes().is_some();
+        let MergeOptions { is_dry_run, is_forced, .. } = self.options;
+        let has_marks = node.folder.marks.dismissed_writes().is_some() || !node.folder.merges.is_empty();
         let Some(log) = StrandedLog::find(storage, tree, own, node).await? else {
-            return Ok(MergeSummary { was_dismissed, ..MergeSummary::default() });
+            return Ok(MergeSummary { was_dismissed: has_marks, ..MergeSummary::default() });
         };
         // An object that expired after the logs were compared would be merged in part.
         let _sweep_pause = self.engine.pause_expiry_sweep().await;
@@ -86,13 +96,15 @@ impl Merge<'_> {
             writer.compare_initial_record(name, value).await?;
         }
         let discarded = log.discarded(tree, own, node).await?;
+        let was_dismissed =
+            has_marks && discarded.as_ref().is_none_or(|legs| legs.iter().any(|it| !it.segments.is_empty()));
         writer.discard(discarded.as_deref()).await?;
         let mut earlier = Vec::from_iter(discarded.and_then(|mut legs| legs.pop()));
         for round in rounds(&log.leg) {
             upload_backlog(server).await?;
-            let (concurrent, is_complete) = concurrent_log(storage, tree, own, node).await?;
-            let overlap = Overlap::find(tree, &earlier, &round, &concurrent, is_complete).await?;
-            if !self.is_dry_run && !self.is_forced && overlap.has_uncertain_objects() {
+            let concurrent = ConcurrentLog::find(storage, tree, own, node).await?;
+            let overlap = Overlap::find(self.engine, tree, &earlier, &round, &concurrent).await?;
+            if !is_dry_run && !is_forced && overlap.has_uncertain_objects() {
                 return Err(ArchiveError::Refused(UNCERTAIN.to_owned()));
             }
             let mut writes = round.writes();
@@ -102,12 +114,15 @@ impl Merge<'_> {
             earlier.push(round);
         }
         let summary = MergeSummary { has_gap: !log.is_complete, was_dismissed, ..writer.finish().await? };
-        if !self.is_dry_run {
+        if !is_dry_run {
             upload_backlog(server).await?;
-            if summary.is_complete() {
-                log.mark_merged().await?;
-                server.request_survey();
-                drop(timeout(SURVEY_TIME_MAX, server.wait_for(|status| !status.stranded.contains_key(&node.id))).await);
+            mark_merged(storage, log.cut, log.leg.end().position, summary.skipped, own, Moment::now()).await?;
+            server.request_survey();
+            let is_current = |status: &Status| {
+                status.stranded.get(&node.id).is_none_or(|it| it.is_skipped && it.count == summary.skipped)
+            };
+            if log.is_complete {
+                drop(timeout(SURVEY_TIME_MAX, server.wait_for(is_current)).await);
             }
         }
         Ok(summary)

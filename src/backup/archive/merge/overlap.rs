@@ -1,18 +1,21 @@
 //! Compares the stranded log with the primary's log, to find retried writes and objects that cannot merge exactly. The store
 //! alone cannot tell, because it forgets idempotency keys and expired objects.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 
+use super::source::ConcurrentLog;
 use crate::backup::archive::error::ArchiveError;
 use crate::backup::archive::plan::Leg;
 use crate::backup::archive::tree::Tree;
 use crate::domain::cell::Path;
 use crate::domain::delta::Delta;
 use crate::domain::divergence::{Divergence, ReplacementMarks};
+use crate::domain::dot::Time;
 use crate::domain::idempotency::{KeyId, UsedKey};
-use crate::domain::key::ObjectName;
-use crate::domain::stranded::{KeyUse, Unmergeable};
+use crate::domain::key::{LEDGER_TYPE, ObjectName};
+use crate::domain::stranded::KeyUse;
+use crate::engine::Engine;
 use crate::store::embedded::LogEntry;
 
 #[derive(Default)]
@@ -24,7 +27,8 @@ pub(super) struct Overlap {
     fields: HashMap<u64, u64>,
     hasher: RandomState,
     is_complete: bool,
-    marks: ReplacementMarks,
+    /// The objects that may have a conflict which a log without marks hides.
+    uncertain: HashSet<u64>,
 }
 
 /// The first stranded write with a key.
@@ -36,23 +40,24 @@ struct FirstUse {
 }
 
 impl Overlap {
-    /// `earlier` is the stranded log before `round`. `is_complete` tells whether `concurrent` has no gaps.
+    /// `earlier` is the stranded log before `round`.
     pub(super) async fn find(
+        engine: &Engine,
         tree: &Tree,
         earlier: &[Leg],
         round: &Leg,
-        concurrent: &[Leg],
-        is_complete: bool,
+        concurrent: &ConcurrentLog,
     ) -> Result<Self, ArchiveError> {
         let has_marks = |leg: &Leg| tree.node(leg.history.id).is_some_and(|node| node.record.marks_replacements);
-        let marks = ReplacementMarks { stranded: has_marks(round), primary: concurrent.iter().all(has_marks) };
-        let mut found = Self { is_complete, marks, ..Self::default() };
+        let marks = ReplacementMarks { stranded: has_marks(round), primary: concurrent.legs.iter().all(has_marks) };
+        let mut found = Self { is_complete: concurrent.is_complete, ..Self::default() };
         visit(std::slice::from_ref(round), |position, key, deltas| {
             let Some((_, delta)) = deltas.first() else { return };
             let key = found.key_for(position, key, delta);
             found.keys.entry(key.id).or_insert(FirstUse { position, fingerprint: key.fingerprint, on_primary: None });
             for (name, delta) in deltas {
-                found.objects.entry(found.hasher.hash_one(name)).or_default().add_stranded(delta);
+                let rules = engine.merge_rules(&name.bucket);
+                found.objects.entry(found.hasher.hash_one(name)).or_default().add_stranded(delta, &rules);
                 if key.is_from_client() {
                     let fields = fields_hash(&found.hasher, delta);
                     found.fields.entry(found.hasher.hash_one((key.id, name))).or_insert(fields);
@@ -67,7 +72,7 @@ impl Overlap {
             }
         })
         .await?;
-        visit(concurrent, |_, key, deltas| {
+        visit(&concurrent.legs, |_, key, deltas| {
             let mut first = found.keys.get_mut(&key.id);
             first.iter_mut().for_each(|first| first.on_primary = Some(key.fingerprint));
             let is_repeated = first.is_some_and(|first| first.fingerprint == key.fingerprint);
@@ -81,7 +86,38 @@ impl Overlap {
             }
         })
         .await?;
+        if !(concurrent.is_complete && marks.stranded && marks.primary) {
+            found.examine_objects(engine, round, Time(concurrent.branch_time.0), marks).await?;
+        }
         Ok(found)
+    }
+
+    /// Considers what the logs do not show. This must precede the merge, which changes the stored objects.
+    async fn examine_objects(
+        &mut self,
+        engine: &Engine,
+        round: &Leg,
+        branch_time: Time,
+        marks: ReplacementMarks,
+    ) -> Result<(), ArchiveError> {
+        let mut writes = round.writes();
+        while let Some((_, _, entry)) = writes.next().await? {
+            for (name, delta) in entry.into_deltas().1 {
+                let hash = self.hasher.hash_one(&name);
+                let Some(object) = self.objects.get_mut(&hash) else { continue };
+                let bucket_type = &name.bucket.bucket_type;
+                if bucket_type == LEDGER_TYPE || engine.unmergeable_type(bucket_type).is_some() {
+                    continue;
+                }
+                if !self.is_complete && !object.has_stored() {
+                    object.add_stored(&engine.stored_values(&name).await?, delta.dot.actor, branch_time);
+                }
+                if object.hides_conflict(&engine.merge_rules(&name.bucket), marks) {
+                    self.uncertain.insert(hash);
+                }
+            }
+        }
+        Ok(())
     }
 
     /// The key under which a write is merged. If one log has a request twice, its key had expired in between, so the
@@ -100,21 +136,16 @@ impl Overlap {
         self.keys.get(&key.id).and_then(|first| first.on_primary).map_or(unused, KeyUse::Used)
     }
 
-    /// Whether an object may have a conflict that a log without marks hides.
     pub(super) fn is_uncertain(&self, name: &ObjectName) -> bool {
-        self.objects.get(&self.hasher.hash_one(name)).is_some_and(|object| self.hides_conflict(object))
+        self.uncertain.contains(&self.hasher.hash_one(name))
     }
 
     pub(super) fn has_uncertain_objects(&self) -> bool {
-        self.objects.values().any(|object| self.hides_conflict(object))
+        !self.uncertain.is_empty()
     }
 
-    fn hides_conflict(&self, object: &Divergence) -> bool {
-        object.conflict(false).is_none() && object.has_replacement_conflict(self.marks)
-    }
-
-    pub(super) fn conflict(&self, name: &ObjectName, has_deadlines: bool) -> Option<Unmergeable> {
-        self.objects.get(&self.hasher.hash_one(name))?.conflict(has_deadlines)
+    pub(super) fn divergence(&self, name: &ObjectName) -> Option<&Divergence> {
+        self.objects.get(&self.hasher.hash_one(name))
     }
 }
 

@@ -4,10 +4,9 @@ use bytes::Bytes;
 
 use crate::backup::archive::base::Manifest;
 use crate::backup::archive::chain::{Chain, Clones};
-use crate::backup::archive::decide::losses::{cut_off, log_start};
+use crate::backup::archive::decide::losses::{Cut, cut_off, log_start, unshared_log};
 use crate::backup::archive::error::ArchiveError;
 use crate::backup::archive::history::History;
-use crate::backup::archive::marks::{Dismissal, Mark};
 use crate::backup::archive::names::Point;
 use crate::backup::archive::plan::{Leg, Limit};
 use crate::backup::archive::record::Reason;
@@ -16,6 +15,7 @@ use crate::backup::archive::time::Moment;
 use crate::backup::archive::tree::{Node, Tree};
 use crate::backup::archive::write_count::{WriteCounter, archived_end};
 use crate::backup::dump;
+use crate::support::fault;
 
 /// A larger base backup is assumed to contain objects.
 const EMPTY_BASE_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -23,7 +23,8 @@ const EMPTY_BASE_BYTES_MAX: usize = 16 * 1024 * 1024;
 type Settings = Vec<(Bytes, Bytes)>;
 
 /// The stranded writes of a history, up to the first gap in its log.
-pub(in crate::backup::archive) struct StrandedLog {
+pub(in crate::backup::archive) struct StrandedLog<'a> {
+    pub(crate) cut: Cut<'a>,
     pub(crate) leg: Leg,
     /// Whether the history is not known to have any later write.
     pub(crate) is_complete: bool,
@@ -31,29 +32,29 @@ pub(in crate::backup::archive) struct StrandedLog {
     pub(super) settings: Settings,
 }
 
-impl StrandedLog {
+impl<'a> StrandedLog<'a> {
     /// Returns `None` if `own` lacks no write of `node`.
     pub(crate) async fn find(
         storage: &Storage,
-        tree: &Tree,
-        own: &Node,
+        tree: &'a Tree,
+        own: &'a Node,
         node: &Node,
     ) -> Result<Option<Self>, ArchiveError> {
         let (id, cuts, mut counter) = (node.id, cut_off(tree, own), WriteCounter::default());
-        let cut_of = |wanted: &Node| cuts.iter().find(|(node, _)| node.id == wanted.id).map(|(_, cut)| *cut);
+        let cut_of = |wanted: &Node| cuts.iter().find(|cut| cut.node.id == wanted.id).copied();
         let Some(cut) = cut_of(node) else {
             return Err(ArchiveError::Refused(format!(
                 "this server has not replaced history {id:016x}. Use the ID that `ombak status` reports with the \
                  stranded writes. At a fork, first run `ombak promote --force` on the server that you want to keep"
             )));
         };
-        if counter.stranded(storage, node, cut).await?.is_none() {
+        if counter.stranded(storage, cut).await?.is_none() {
             return Ok(None);
         }
         // The store forgets a remove once it is applied, so the writes that it covers must be merged before it.
         for ancestor in tree.ancestry(node).skip(1).collect::<Vec<_>>().into_iter().rev() {
             if let Some(cut) = cut_of(ancestor)
-                && counter.stranded(storage, ancestor, cut).await?.is_some()
+                && counter.stranded(storage, cut).await?.is_some()
             {
                 return Err(ArchiveError::Refused(format!(
                     "history {id:016x} continues history {:016x}, which also has stranded writes: merge or dismiss \
@@ -63,8 +64,8 @@ impl StrandedLog {
             }
         }
         let history = History::new(storage.clone(), id);
-        let (after, settings) = match cut {
-            Some(cut) => (cut, Vec::new()),
+        let (after, settings) = match cut.after {
+            Some(after) => (after, Vec::new()),
             None => empty_start(&history, tree, own, node).await?.ok_or_else(|| {
                 ArchiveError::Refused(format!(
                     "the archive does not show which writes of history {id:016x} this server lacks, so a merge could \
@@ -73,9 +74,10 @@ impl StrandedLog {
                 ))
             })?,
         };
-        let end = archived_end(storage, node).await?.max(node.known_end());
+        let end = archived_end(storage, node).await?.max(node.known_end()).max(cut.undone_until);
         let leg = leg_between(&history, after, end).await?;
-        Ok(Some(Self { is_complete: leg.end().position >= end && !node.has_unarchived_primary(), leg, settings }))
+        let is_complete = leg.end().position >= end && !node.has_unarchived_primary();
+        Ok(Some(Self { cut, leg, is_complete, settings }))
     }
 
     /// The preceding writes of `node` and its ancestors that `own` has not inherited, oldest first. They were merged,
@@ -106,12 +108,6 @@ impl StrandedLog {
         }
         Ok(Some(legs))
     }
-
-    /// Ends the reports about these writes. The primary must have archived them in its own history.
-    pub(crate) async fn mark_merged(&self) -> Result<(), ArchiveError> {
-        let end = self.leg.end().position;
-        self.leg.history.mark(Mark::Dismissed(Dismissal { archived_end: end, known_end: end.max(1) })).await
-    }
 }
 
 /// The start of the log of a second database that began empty beside `own`. All its data is in that log.
@@ -134,29 +130,30 @@ async fn empty_start(
     Ok(settings.map(|settings| (base.position, settings)))
 }
 
-/// The log that `own` has and `other` lacks, and whether all of it is in the archive.
-pub(super) async fn concurrent_log(
-    storage: &Storage,
-    tree: &Tree,
-    own: &Node,
-    other: &Node,
-) -> Result<(Vec<Leg>, bool), ArchiveError> {
-    let (mut legs, mut is_complete, mut until) = (Vec::new(), own.is_archived(), archived_end(storage, own).await?);
-    for node in tree.ancestry(own).collect::<Vec<_>>() {
-        if node.id == other.id {
-            return Ok((legs, is_complete));
+/// The log that the primary has and a superseded history lacks.
+pub(in crate::backup::archive) struct ConcurrentLog {
+    pub(crate) legs: Vec<Leg>,
+    /// Whether the archive has all of it.
+    pub(crate) is_complete: bool,
+    /// The time of the last state that both histories have shared, or zero.
+    pub(crate) branch_time: Moment,
+}
+
+impl ConcurrentLog {
+    pub(crate) async fn find(storage: &Storage, tree: &Tree, own: &Node, other: &Node) -> Result<Self, ArchiveError> {
+        let (ranges, branch_time) = unshared_log(tree, own, other);
+        let end = archived_end(storage, own).await?;
+        let mut is_complete = own.is_archived() && branch_time.is_some();
+        let mut legs = Vec::new();
+        for range in ranges {
+            let until = range.until.unwrap_or(end);
+            let leg = leg_between(&History::new(storage.clone(), range.history), range.after, until).await?;
+            is_complete &= leg.end().position >= until;
+            legs.push(leg);
         }
-        let fork = tree.ancestry(other).filter_map(|it| it.record.parent).find(|branch| branch.history == node.id);
-        let after = fork.map_or(log_start(node), |branch| branch.point.position);
-        let leg = leg_between(&History::new(storage.clone(), node.id), after, until).await?;
-        is_complete &= leg.end().position >= until;
-        legs.push(leg);
-        if fork.is_some() {
-            return Ok((legs, is_complete));
-        }
-        until = node.record.parent.map_or(0, |branch| branch.point.position);
+        is_complete |= fault::is_planted("merge-trusts-incomplete-log");
+        Ok(Self { legs, is_complete, branch_time: branch_time.unwrap_or_default() })
     }
-    Ok((legs, false))
 }
 
 /// The leg ends early if the log has a gap.

@@ -7,10 +7,13 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
+use super::MergeOptions;
 use super::overlap::{Overlap, keyed_deltas};
 use crate::backup::archive::error::ArchiveError;
 use crate::backup::archive::plan::Leg;
+use crate::backup::archive::time::Moment;
 use crate::domain::delta::Delta;
+use crate::domain::divergence::Revival;
 use crate::domain::idempotency::UsedKey;
 use crate::domain::key::{LEDGER_TYPE, ObjectName};
 use crate::domain::printable;
@@ -30,6 +33,12 @@ pub(crate) struct MergeSummary {
     /// These were retried by a client, or merged earlier.
     pub(crate) present: u64,
     pub(crate) skipped: u64,
+    /// These have expired or lost to a later write.
+    #[serde(default)]
+    pub(crate) obsolete: u64,
+    /// Whether merged writes bring back deleted data, or may do so.
+    #[serde(default)]
+    pub(crate) has_revivals: bool,
     /// Whether later writes are missing from the history's log.
     pub(crate) has_gap: bool,
     /// Whether earlier writes were merged or dismissed, and are therefore not counted.
@@ -44,8 +53,7 @@ impl MergeSummary {
 
 pub(super) struct Writer<'a> {
     engine: &'a Engine,
-    history: u64,
-    is_dry_run: bool,
+    options: MergeOptions,
     /// The primary's settings.
     records: Vec<(Bytes, Bytes)>,
     /// Why each bucket type is skipped, if it is. This is decided once, so that no write overtakes a skipped one.
@@ -68,16 +76,14 @@ fn positioned<T>(last: u64, deltas: Vec<T>) -> impl Iterator<Item = (u64, T)> {
 impl<'a> Writer<'a> {
     pub(super) fn new(
         engine: &'a Engine,
-        history: u64,
-        is_dry_run: bool,
+        options: MergeOptions,
         records: Vec<(Bytes, Bytes)>,
         lines: mpsc::Sender<String>,
     ) -> Self {
         let (types, listed, incomplete, lacks_offsets, summary) = Default::default();
         Self {
             engine,
-            history,
-            is_dry_run,
+            options,
             records,
             types,
             lines,
@@ -119,8 +125,8 @@ impl<'a> Writer<'a> {
             }
             LogEntry::Keyed(key, name, delta) => self.merge_object(position, key, name, delta, overlap).await?,
             LogEntry::Transaction(_) => self.merge_transaction(position, entry, overlap).await?,
-            LogEntry::UsedKeys(keys) if !self.is_dry_run => {
-                self.engine.merge_stranded_keys(self.history, position, &keys, &mut self.receipt).await?;
+            LogEntry::UsedKeys(keys) if !self.options.is_dry_run => {
+                self.engine.merge_stranded_keys(self.options.history, position, &keys, &mut self.receipt).await?;
             }
             LogEntry::Record(name, value) if records::is_dumped(&name) => self.compare_record(&name, value).await?,
             LogEntry::Map(delta) => {
@@ -147,7 +153,7 @@ impl<'a> Writer<'a> {
         overlap: &Overlap,
     ) -> Result<(), ArchiveError> {
         let key = overlap.key_for(position, key, &delta);
-        let mut write = StrandedWrite { history: self.history, position, key, delta, exclusion: None };
+        let mut write = StrandedWrite { history: self.options.history, position, key, delta, exclusion: None };
         if name.bucket.bucket_type == LEDGER_TYPE {
             // An import record follows its object. All other entries describe only the other server's store.
             if let Some(object) = Topic::recorded_object(&name)
@@ -168,13 +174,18 @@ impl<'a> Writer<'a> {
         let key = deltas.first().map_or(key, |(_, delta)| overlap.key_for(last, key, delta));
         let mut writes = Vec::new();
         for (position, (name, delta)) in positioned(last, deltas) {
-            let mut write = StrandedWrite { history: self.history, position, key, delta, exclusion: None };
+            let mut write = StrandedWrite { history: self.options.history, position, key, delta, exclusion: None };
             write.exclusion = self.unmergeable_type(&name).or_else(|| self.exclusion(&name, &write, overlap));
             writes.push((name, write));
         }
-        let merging = self.engine.merge_transaction(&writes, overlap.use_of(key), self.is_dry_run, &mut self.receipt);
-        let outcomes = merging.await?;
-        for ((name, mut write), outcome) in writes.into_iter().zip(outcomes) {
+        // An obsolete write would have no effect by now, so the rest of the transaction does not need it.
+        let obsolete = |write: &StrandedWrite| write.exclusion.filter(|reason| reason.is_obsolete());
+        let needed: Vec<_> = writes.iter().filter(|(_, write)| obsolete(write).is_none()).collect();
+        let merging =
+            self.engine.merge_transaction(&needed, overlap.use_of(key), self.options.is_dry_run, &mut self.receipt);
+        let mut outcomes = merging.await?.into_iter();
+        for (name, mut write) in writes {
+            let Some(outcome) = obsolete(&write).map(Outcome::Skipped).or_else(|| outcomes.next()) else { break };
             write.exclusion = if let Outcome::Skipped(reason) = outcome { Some(reason) } else { None };
             let recorded = self.apply(&name, &name, &write, KeyUse::Used(key.fingerprint)).await?;
             self.note_object(&name, if write.exclusion.is_some() { recorded } else { outcome }, overlap).await;
@@ -185,10 +196,18 @@ impl<'a> Writer<'a> {
     /// Why the rest of the logs does not allow a write to be merged, if so.
     fn exclusion(&self, name: &ObjectName, write: &StrandedWrite, overlap: &Overlap) -> Option<Unmergeable> {
         let lacks_reset = self.incomplete.get(&self.hash_of(name)) == Some(&true);
-        let props = self.engine.buckets().props(&name.bucket);
-        let has_deadlines = props.is_some_and(|props| props.deadline_field().is_some());
         let is_amount_unknown = write.has_increments() && (lacks_reset || self.lacks_offsets);
-        overlap.conflict(name, has_deadlines).or(is_amount_unknown.then_some(Unmergeable::UnknownAmount))
+        let is_retried = overlap.use_of(write.key) == KeyUse::Used(write.key.fingerprint);
+        let is_unwanted = self.options.skips_deleted && !is_retried && self.revival(name, overlap).is_some();
+        let rules = self.engine.merge_rules(&name.bucket);
+        let now = Moment::now().since_epoch();
+        (overlap.divergence(name).and_then(|object| object.exclusion(&write.delta, &rules, now)))
+            .or(is_unwanted.then_some(Unmergeable::Deleted))
+            .or(is_amount_unknown.then_some(Unmergeable::UnknownAmount))
+    }
+
+    fn revival(&self, name: &ObjectName, overlap: &Overlap) -> Option<Revival> {
+        overlap.divergence(name)?.revival(&self.engine.merge_rules(&name.bucket))
     }
 
     async fn note_object(&mut self, name: &ObjectName, outcome: Outcome, overlap: &Overlap) {
@@ -199,6 +218,10 @@ impl<'a> Writer<'a> {
                 "check\t{bucket}\t{key}\tits counters merge wrongly if a PUT or an import has replaced them"
             ))
             .await;
+        }
+        if let Some(revival) = self.revival(name, overlap).filter(|_| outcome == Outcome::Merged) {
+            self.summary.has_revivals = true;
+            self.list(format!("revive\t{bucket}\t{key}\t{revival}")).await;
         }
         self.note(outcome, [bucket, key]).await;
     }
@@ -214,7 +237,8 @@ impl<'a> Writer<'a> {
         if let Some(reason) = self.unmergeable_type(object) {
             return Ok(Outcome::Skipped(reason));
         }
-        let outcome = self.engine.merge_stranded(name, write, key_use, self.is_dry_run, &mut self.receipt).await?;
+        let outcome =
+            self.engine.merge_stranded(name, write, key_use, self.options.is_dry_run, &mut self.receipt).await?;
         if matches!(outcome, Outcome::Skipped(reason) if reason.is_reported() || write.may_reset_counters()) {
             let hash = self.hash_of(object);
             *self.incomplete.entry(hash).or_default() |= write.may_reset_counters();
@@ -262,8 +286,13 @@ impl<'a> Writer<'a> {
 
     async fn note(&mut self, outcome: Outcome, [bucket, key]: [String; 2]) {
         let (count, line) = match outcome {
-            Outcome::Merged => (&mut self.summary.merged, self.is_dry_run.then(|| format!("merge\t{bucket}\t{key}"))),
+            Outcome::Merged => {
+                (&mut self.summary.merged, self.options.is_dry_run.then(|| format!("merge\t{bucket}\t{key}")))
+            }
             Outcome::Present => (&mut self.summary.present, None),
+            Outcome::Skipped(reason) if reason.is_obsolete() => {
+                (&mut self.summary.obsolete, Some(format!("drop\t{bucket}\t{key}\t{reason}")))
+            }
             Outcome::Skipped(reason) if !reason.is_reported() => return,
             Outcome::Skipped(reason) => (&mut self.summary.skipped, Some(format!("skip\t{bucket}\t{key}\t{reason}"))),
         };

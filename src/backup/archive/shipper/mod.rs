@@ -206,7 +206,12 @@ impl Shipper {
             Ok(uploaded) => {
                 let (segment, bytes) = uploaded?;
                 self.progress().note_segment(segment.end.time, bytes, losses);
-                self.backlog.remove(&file);
+                let backlog = self.backlog.clone();
+                let remove = move || {
+                    backlog.remove(&file);
+                    Ok(())
+                };
+                blocking(remove).await.map_err(ArchiveError::Backlog)?;
             }
             Err(_) if self.backlog.state().losses != losses => {}
             Err(error) if matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::NotFound) => {

@@ -15,7 +15,7 @@ use crate::backup::archive::heartbeat::Heartbeat;
 use crate::backup::archive::history::History;
 use crate::backup::archive::lineage::Lineage;
 use crate::backup::archive::names::Point;
-use crate::backup::archive::retention::{delete_parts, is_retired, prune, prune_superseded};
+use crate::backup::archive::retention::{Retention, delete_parts, is_retired, prune, prune_superseded};
 use crate::backup::archive::time::Moment;
 use crate::backup::dump::Backup;
 use crate::support::budget::{Allowance, MemoryBudget};
@@ -58,10 +58,11 @@ impl Shipper {
                 continue;
             }
             let withdrawn = self.lineage.get().and_then(|lineage| lineage.withdrawn);
-            let pruned = prune(history, self.options.retention, withdrawn).await.and_then(|now| {
+            let retention = Retention { period: self.options.retention, now: Moment::now() };
+            let pruned = prune(history, retention, withdrawn).await.and_then(|now| {
                 if now == withdrawn { Ok(()) } else { self.remember(|lineage| lineage.withdrawn = now) }
             });
-            let pruned = pruned.and(prune_superseded(history, self.options.retention).await);
+            let pruned = pruned.and(prune_superseded(history, retention).await);
             self.progress().note(Job::Retention, pruned.as_ref().err());
             // Marks are tiny, so it does not matter if a locked bucket keeps them.
             drop(history.delete_outdated_marks().await);

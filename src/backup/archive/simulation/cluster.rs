@@ -11,7 +11,6 @@ use super::host::Host;
 use super::ledger::Ledger;
 use super::world::{Shared, World};
 use crate::backup::archive::lineage::Lineage;
-use crate::backup::archive::merge::StrandedLog;
 use crate::backup::archive::record::{Reason, Source};
 use crate::backup::archive::tree::TreeReader;
 use crate::backup::archive::{Choice, Moment, Plan, Storage};
@@ -127,7 +126,7 @@ impl Cluster {
         if !is_in_place {
             host.relocate();
         } else if at.is_some() {
-            ledger.given_up |= ledger.deleted & !host.data();
+            ledger.given_up |= ledger.deleted & !host.data() & !ledger.merged;
         }
         self.world.count("restores");
         true
@@ -168,34 +167,6 @@ impl Cluster {
         sleep(Duration::from_secs(10)).await;
         self.world.require(spare.disk.lock().is_standby(), "a new standby took itself for the primary");
         self.world.count("standbys with the primary's name");
-    }
-
-    /// Merges every history that the primary reports and that can be merged, the oldest first.
-    pub(super) async fn merge_all(&self, primary: &Host) {
-        let (server, mut reader) = (primary.process().unwrap().server, TreeReader::new(&self.storage));
-        let (tree, mut reported) =
-            (reader.read_all().await.unwrap(), Vec::from_iter(primary.status().unwrap().stranded));
-        reported.sort_by_key(|(id, _)| tree.node(*id).map(|node| tree.ancestry(node).count()));
-        for (id, _) in reported.into_iter().filter(|(_, stranded)| !stranded.is_whole_history) {
-            let tree = reader.read_all().await.unwrap();
-            let (own, node) = (tree.node(primary.history()).unwrap(), tree.node(id).unwrap());
-            let Ok(Some(log)) = StrandedLog::find(&self.storage, &tree, own, node).await else { continue };
-            primary.trace(format_args!("merges {id:x}"));
-            let mut at = log.leg.from;
-            for segment in &log.leg.segments {
-                let writes = self.world.bucket.lock().replay(&log.leg, *segment, &mut at);
-                primary.disk.lock().append(writes, primary.now());
-            }
-            let position = primary.disk.lock().seal();
-            server.local.shipper.ship_through(position).await;
-            if log.is_complete {
-                log.mark_merged().await.unwrap();
-                server.request_survey();
-                sleep(Duration::from_secs(2)).await;
-                self.world.require(!primary.status().unwrap().stranded.contains_key(&id), "merged writes are reported");
-                self.world.count("merges");
-            }
-        }
     }
 
     /// Starts a copy or a restore on the spare host. It must become a side branch if the primary stays responsive.

@@ -22,6 +22,9 @@ pub(super) struct Ledger {
     pub(super) deleted: Writes,
     /// Writes that an operator gave up by a repair, a rollback, or the forced promotion of a resynchronizing standby.
     pub(super) given_up: Writes,
+    pub(super) merged: Writes,
+    /// The writes that replace the counter of the same map.
+    pub(super) replacements: Writes,
 }
 
 struct Write {

@@ -1,9 +1,10 @@
 //! Runs the failover roles of up to four servers in simulated time, under events and faults that a seed chooses.
 //!
-//! The roles and the restore planner are real. The store, shipper and startup sequence are models. Retention, disk
+//! The roles, the restore planner and the retention are real. The store, shipper and startup sequence are models. Disk
 //! snapshots, separate archives and 0.3.0 servers are not simulated.
 //!
-//! One schedule in four has only routine events, and must converge without any reported problem. The others overlap
+//! One schedule in four has only routine events, and must converge without any reported problem. One in eight
+//! is about a [merge](merging). The others overlap
 //! events and add faults. Once the faults end, there must be one primary or a reported conflict. The default restore
 //! must then equal the primary, and each standby must equal it or report divergence.
 //!
@@ -17,6 +18,7 @@ mod disk;
 mod host;
 mod ledger;
 mod machine;
+mod merging;
 mod run;
 mod schedule;
 mod scripts;
@@ -33,7 +35,11 @@ use crate::support::fault;
 fn play(seed: u64, is_traced: bool) -> Outcome {
     run::run(seed, None, is_traced, &|cluster| {
         Box::pin(async move {
-            if seed.is_multiple_of(4) { schedule::ordinary(&cluster).await } else { schedule::chaotic(&cluster).await }
+            match seed % 8 {
+                0 | 4 => schedule::ordinary(&cluster).await,
+                3 => merging::schedule(&cluster).await,
+                _ => schedule::chaotic(&cluster).await,
+            }
         })
     })
 }
@@ -76,6 +82,9 @@ fn each_planted_fault_is_found() {
         ("ignore-rivals", "two promotions replaced the same primary", 209),
         ("succeed-without-ping", "a drill replaced a responsive primary", 14),
         ("lossless-gives-up", "a lossless promotion lost a write", 213),
+        ("merge-trusts-incomplete-log", "a merge added two replacements", 75),
+        ("prune-logs-for-merges", "retention deleted a log that a merge needs", 27),
+        ("merge-mark-is-permanent", "a loss is not reported", 3),
     ] {
         fault::OF_TEST.set(name);
         let found =

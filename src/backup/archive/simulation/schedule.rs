@@ -10,6 +10,7 @@ use super::cluster::Cluster;
 use super::connection::LATE_MS_MAX;
 use super::host::Host;
 use super::machine::Fault;
+use super::merging::merge_all;
 use super::verdict::{self, Expectation};
 use crate::backup::archive::Moment;
 use crate::backup::archive::PromotionMode::{Forced, Lossless, Normal};
@@ -119,7 +120,7 @@ pub(super) async fn chaotic(cluster: &Arc<Cluster>) -> Result<(), String> {
     verdict::wait_for(cluster, Expectation::LossesReported).await?;
     if cluster.members().iter().filter_map(|host| host.status()).any(|status| !status.stranded.is_empty()) {
         world.count("schedules with stranded writes");
-        cluster.merge_all(&cluster.prefer(Host::is_primary)).await;
+        merge_all(cluster, &cluster.prefer(Host::is_primary)).await;
     }
     // A standby that has silently stopped following equals the primary until the next write.
     cluster.write();

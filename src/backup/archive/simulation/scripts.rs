@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::cluster::Cluster;
 use super::host::Host;
 use super::machine::Fault;
+use super::merging::merge_all;
 use super::run::run;
 use super::verdict::Expectation::{ConflictsReported, LossesReported, NoProblem};
 use super::verdict::{ensure, wait_for};
@@ -173,7 +174,7 @@ fn a_merge_recovers_stranded_writes_and_ends_their_report() {
     check(true, Some("miss-late-writes"), async |cluster| {
         strand_a_write(cluster).await?;
         let [first, second, ..] = &cluster.hosts;
-        cluster.merge_all(second).await;
+        merge_all(cluster, second).await;
         cluster.lose_volume(first);
         wait_for(cluster, NoProblem).await?;
         ensure(second.data() == cluster.ledger.lock().acknowledged, "a write is missing")

@@ -69,7 +69,7 @@ impl Shipper {
         let bases = async {
             loop {
                 if !self.is_restorable() {
-                    drop(self.upload_base(history, lineage).await);
+                    drop(self.mend(history, lineage).await);
                 }
                 sleep(INTERVAL).await;
             }
@@ -116,12 +116,16 @@ impl Shipper {
         Ok(())
     }
 
-    async fn upload_base(&self, history: &History, lineage: &Lineage) -> Result<(), ArchiveError> {
+    async fn mend(&self, history: &History, lineage: &Lineage) -> Result<(), ArchiveError> {
         self.compare(history, lineage).await?;
         if self.is_restorable() {
             return Ok(());
         }
         self.recheck();
+        self.upload_base(history, lineage).await
+    }
+
+    pub(super) async fn upload_base(&self, history: &History, lineage: &Lineage) -> Result<(), ArchiveError> {
         let (world, position) = (&self.machine.world, self.disk().position());
         self.disk().ensure_backlog();
         let base = Point { position, time: self.disk().next_time(self.machine.now()), run: lineage.run_of(position) };

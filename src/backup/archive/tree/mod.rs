@@ -8,7 +8,7 @@ use std::fmt;
 use std::iter::successors;
 
 use super::history::{End, Promotion};
-use super::marks::Marks;
+use super::marks::{Marks, MergeMark};
 use super::names::Point;
 use super::record::{Activity, Claim, Place, Reason, Record};
 use super::time::Moment;
@@ -22,6 +22,7 @@ pub(super) struct Folder {
     pub(super) record: Option<Record>,
     pub(super) claim: Option<Claim>,
     pub(super) marks: Marks,
+    pub(super) merges: Vec<MergeMark>,
     pub(super) promotion: Option<Promotion>,
     /// Whether the primary has begun to hand over.
     pub(super) is_ending: bool,
@@ -248,7 +249,8 @@ impl Tree {
 
     /// The current history that `node` may be meant to replace, as long as that history's primary stays silent.
     pub(super) fn challenged_by(&self, node: &Node) -> Option<&Node> {
-        let challenge = node.record.challenge.filter(|_| node.folder.marks.dismissed.is_none())?;
+        let is_resolved = node.folder.marks.dismissed.is_some() || !node.folder.merges.is_empty();
+        let challenge = node.record.challenge.filter(|_| !is_resolved)?;
         self.node(challenge.history).filter(|it| self.is_current(it) && !it.is_active_since(challenge.activity))
     }
 

@@ -93,6 +93,7 @@ async fn read_folder(known: Folder, history: History) -> Result<(u64, Folder), A
     let mut folder = Folder {
         record: known.record.filter(|_| has(RECORD)),
         marks: Marks::of(&marks),
+        merges: marks.iter().filter_map(|mark| if let Mark::Merged(it) = mark { Some(*it) } else { None }).collect(),
         promotion: collect_fault(promotion, &mut faults)?.flatten(),
         origin: known.origin,
         unrecorded_position: known.unrecorded_position,
