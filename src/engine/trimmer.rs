@@ -26,7 +26,7 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
         let Some(log) = inner.store.abilities().change_log else { return };
         let pause =
             inner.buckets.feeds().all().map(|feed| feed.retention / 4).fold(PAUSE_MAX, Duration::min).max(PAUSE_MIN);
-        if !wall_clock::unconfirmed_lead().is_zero() {
+        if !wall_clock::is_confirmed() {
             last = Instant::now();
         } else if last.elapsed() >= pause {
             match log.trim().await {

@@ -42,9 +42,20 @@ pub(crate) fn is_in_doubt() -> bool {
     !Reading::take().is_steady() && observe().pending.is_some()
 }
 
-/// The recent jumps forward. Work that cannot be undone subtracts this from an earlier [`now`].
+/// Whether work that cannot be undone may rely on [`now`]. If so, the time follows no jump within the next 30 s.
+pub(crate) fn is_confirmed() -> bool {
+    !is_in_doubt() && unconfirmed_lead().is_zero()
+}
+
+/// The recent jumps forward.
 pub(crate) fn unconfirmed_lead() -> Duration {
     if HAS_LEAD.load(Ordering::Relaxed) { observe().lead() } else { Duration::ZERO }
+}
+
+/// Reads a time, and subtracts the recent jumps forward, even if one is followed or corrected during the call.
+pub(crate) fn without_lead(read: impl FnOnce() -> Duration) -> Duration {
+    let lead = unconfirmed_lead();
+    read().saturating_sub(lead.max(unconfirmed_lead()))
 }
 
 /// The first time after those jumps, if there are any.

@@ -47,7 +47,7 @@ impl Inner {
 
     /// The time by which objects are removed. It ignores recent jumps of the clock.
     pub(in crate::engine) fn cautious_time(&self) -> Duration {
-        self.clock.wall().saturating_sub(wall_clock::unconfirmed_lead())
+        wall_clock::without_lead(|| self.clock.wall())
     }
 
     /// Removes those objects that are due, and returns the entries for the next checks of the others.
@@ -111,7 +111,8 @@ impl Inner {
         // The properties may have changed meanwhile, also at another server.
         self.buckets.catch_up().await;
         let is_current = self.buckets.props(&name.bucket).is_some_and(|props| self.policy(&props) == *policy);
-        if !is_current || !self.store.knows_records() {
+        // A jump that is in doubt may be followed during the removal, and the margin would not cover it.
+        if !is_current || !self.store.knows_records() || wall_clock::is_in_doubt() {
             return Ok(Removal::Undecided);
         }
         let margin = policy.margin + wall_clock::unconfirmed_lead();

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 
@@ -136,7 +136,7 @@ impl Attempt for FreeKey<'_> {
 
 /// The time by which keys are forgotten. A recent jump of the clock does not count.
 fn now() -> Time {
-    Time::of(wall_clock::system_time() - wall_clock::unconfirmed_lead())
+    Time::of(UNIX_EPOCH + wall_clock::without_lead(wall_clock::now))
 }
 
 fn lock(old_keys: &Mutex<()>) -> MutexGuard<'_, ()> {

@@ -53,7 +53,7 @@ impl Shipper {
     /// This does not depend on base backups, because they fail while the archive is full.
     pub(super) async fn apply_retention(&self, history: &History) -> Infallible {
         loop {
-            if !wall_clock::unconfirmed_lead().is_zero() {
+            if !wall_clock::is_confirmed() {
                 sleep(self.check_interval()).await;
                 continue;
             }
