@@ -6,7 +6,6 @@ mod writer;
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -25,7 +24,7 @@ use super::write_count::mark_merged;
 use crate::engine::Engine;
 
 pub(super) use self::source::{ConcurrentLog, StrandedLog};
-pub(crate) use self::writer::MergeSummary;
+pub(crate) use self::writer::{MergeOptions, MergeSummary};
 
 /// The keys and objects of this many writes are held in memory, which takes about 110 MB.
 const WRITES_PER_ROUND: u64 = 450_000;
@@ -37,16 +36,6 @@ const UNCERTAIN: &str = "both servers have changed the counters of some keys, an
     Ombak 0.4.0 or earlier, whose log does not distinguish increments from replacements. `--dry-run` marks these keys \
     with `check`. If your clients only increment them, merge with `--force`. If a PUT or an import may have replaced \
     them, save their current values first, and correct them after the merge";
-
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct MergeOptions {
-    pub(crate) history: u64,
-    pub(crate) is_dry_run: bool,
-    /// Whether to merge objects that may have unmarked replacements.
-    pub(crate) is_forced: bool,
-    /// Whether to skip objects that would come back after a delete.
-    pub(crate) skips_deleted: bool,
-}
 
 pub(crate) struct Merge<'a> {
     pub(crate) engine: &'a Engine,

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
-use super::MergeOptions;
 use super::overlap::{Overlap, keyed_deltas};
 use crate::backup::archive::error::ArchiveError;
 use crate::backup::archive::plan::Leg;
@@ -49,6 +48,16 @@ impl MergeSummary {
     pub(crate) fn is_complete(&self) -> bool {
         self.skipped == 0 && !self.has_gap
     }
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct MergeOptions {
+    pub(crate) history: u64,
+    pub(crate) is_dry_run: bool,
+    /// Whether to merge objects that may have unmarked replacements.
+    pub(crate) is_forced: bool,
+    /// Whether to skip objects that would come back after a delete.
+    pub(crate) skips_deleted: bool,
 }
 
 pub(super) struct Writer<'a> {
