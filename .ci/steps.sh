@@ -141,6 +141,7 @@ case $1 in
         in_datacenters --ignored datacenters::operations::a_lost_datacenter ;;
     # tests/long.sh builds the earlier releases.
     datacenters-upgrade) tests/long.sh datacenters_upgrade ;;
+    downgrade) tests/long.sh downgrade ;;
     datacenters-scripts)
         examples/two-datacenters.sh
         ROUNDS=1 LOAD_RATE=20 LOAD_SECONDS=1 WARM_UP_SECONDS=1 benches/datacenters.sh ;;

@@ -35,6 +35,7 @@
 #   fuzz       each fuzz target for a minute, optimised, with counters in the dependencies too
 #   openapi    all runs of schemathesis against /v1 (EXAMPLES)
 #   releases   the main.rs, tests and benches of each release compile against this library
+#   downgrade  the latest release restores a dump and an archive of this version
 #   readme     the first steps of README.md in a new clone, with the optimised build
 #   install    `cargo install` from git and from the crate, without optimisation
 #   release    builds a release, and checks its checksums, its archive and its SBOM (STATIC_OMBAK: see deploy/release.sh)
@@ -45,7 +46,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 parts=(readme power mixed starts set grpc group etcd whole failovers shared hopping consistent retries cassandra histories limits nodes faults datacenters
-    datacenters_upgrade dump s3 import fuzz openapi releases install release package image static)
+    datacenters_upgrade dump s3 import fuzz openapi releases downgrade install release package image static)
 declare -A release_commits=([0.2.0]=2921598 [0.3.0]=d6016788 [0.4.0]=667f1b13 [0.5.0]=6ed3a9f8)
 
 export OMBAK_TEST_SEED=${OMBAK_TEST_SEED:-$((RANDOM << 15 | RANDOM))}
@@ -200,6 +201,10 @@ openapi() {
     of_release tests/suites/openapi/run.sh
 }
 releases() { of_release tests/release/programs.sh; }
+downgrade() {
+    OMBAK_EARLIER_RELEASES=$(printf '%s\n' "${!release_commits[@]}" | sort -V | tail -1) \
+        with_each_release tests/support/cargo_test.sh --test server -- releases::downgrade::
+}
 install() { of_release tests/release/cargo.sh; }
 release() {
     of_release deploy/release.sh

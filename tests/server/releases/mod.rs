@@ -1,9 +1,10 @@
 //! The keys, commands, flags, routes, metrics, output and stored data of earlier releases keep working
 //! (`docs/operating/upgrading.md#compatibility`). `record.py` adds the names of a release.
 
-// These two shift the clock with `LD_PRELOAD`.
+// `deployment` and `failover` shift the clock with `LD_PRELOAD`.
 #[cfg(target_os = "linux")]
 pub mod deployment;
+mod downgrade;
 #[cfg(target_os = "linux")]
 mod failover;
 #[path = "../../support/released.rs"]
