@@ -79,9 +79,10 @@ impl<'a> Cut<'a> {
             let later = || node.folder.merges.iter().filter(|mark| after < Some(mark.end));
             let adjacent = || later().filter(|mark| mark.after <= position && holds(mark));
             let undone = || later().filter(|mark| !holds(mark));
-            let merged =
-                adjacent().filter(|mark| mark.skipped == 0 || Some(mark.end) <= dismissed).map(|mark| mark.end);
-            // An operator who dismisses what a merge has skipped does not give up what it has merged.
+            // An operator who dismisses what a merge has skipped does not give up what it has merged, even if a second
+            // merge skips that.
+            let is_dismissed = |mark: &MergeMark| Some(mark.end) <= dismissed && undone().next().is_none();
+            let merged = adjacent().filter(|mark| mark.skipped == 0 || is_dismissed(mark)).map(|mark| mark.end);
             let limit = undone().map(|mark| mark.after).min().unwrap_or(u64::MAX);
             let next = merged.chain(dismissed.filter(|_| limit > 0).map(|end| end.min(limit))).max();
             if next <= after {

@@ -154,6 +154,8 @@ pub(super) async fn schedule(cluster: &Cluster) -> Result<(), String> {
     }
     wait_for(cluster, LossesReported).await?;
 
+    // While the primary's clock is behind the start of its history, a rollback to its time selects the former primary.
+    cluster.hosts.iter().for_each(|host| host.state.lock().clock_offset += RETENTION / 4);
     let before_merge = primary.now();
     let expected = former.data() & !(if own_replacement == 0 { 0 } else { stranded_replacement });
     let check_merge = || {
