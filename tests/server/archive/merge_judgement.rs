@@ -141,7 +141,9 @@ fn a_rollback_to_a_time_before_a_merge_strands_its_writes_again() {
     roll_back(&mut fork, &before_merge);
     wait_for_status(&fork.winner, "up to 21 writes are stranded");
     fork.expect_skip("20 merged");
-    assert!(!status(&fork.winner).contains("stranded"), "the skipped write was dismissed earlier");
+    // This merge might have skipped other writes than the first.
+    assert!(status(&fork.winner).contains("1 write that a merge has skipped"));
+    dismiss(&fork);
 
     let after_merge = now();
     add(&fork.winner, "k", None, 1000);

@@ -232,7 +232,14 @@ impl<'a> Opening<'a> {
     /// With `standby_of_archive`, a store that was never a standby must either have been replaced, or have been
     /// restored in the place of the promoted standby that is the current primary.
     async fn check_former_primary(&self, store: &mut OpenStore) -> Result<(), ArchiveError> {
-        let overview = self.overview(self.archives.written.as_ref()).await;
+        let overview = match &self.archives.written {
+            Some(storage) => {
+                Some(self.retry(|| Overview::read(storage, &self.archives.origin)).await.map_err(|error| {
+                    ArchiveError::Refused(format!("cannot check whether a standby has replaced this server: {error}"))
+                })?)
+            }
+            None => None,
+        };
         let is_new = store.lineage.is_new_history() || !store.lineage.exists();
         match overview {
             Some(overview) if is_new && overview.was_promoted_here() => {
