@@ -71,12 +71,13 @@ use crate::domain::quorum::Level;
 use crate::domain::riak_clock::is_riak_clock;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::used_keys::{Attempt, KeyLimits};
-use crate::store::{Demand, Snapshot, Store};
+use crate::store::{Demand, Snapshot, Store, StoreFuture};
 use crate::support::budget::MemoryBudget;
 use crate::support::receipt::{Cause, Receipt};
 use crate::support::telemetry::measure::Measure;
 use crate::support::telemetry::metrics;
 use crate::support::telemetry::task::AbortOnDropHandle;
+use crate::support::telemetry::top::snapshot::DiskUsage;
 
 pub use self::buckets::{BucketType, Buckets, CreateError, TypeError};
 pub(crate) use self::buckets::{CatalogChange, DeclaredType, SearchSettings};
@@ -246,6 +247,11 @@ impl Engine {
     pub(crate) async fn afford(&self, bytes: usize, receipt: &mut Receipt) -> Result<(), EngineError> {
         receipt.memory.draw_on(&self.inner.budget.answers, self.inner.options.request_timeout_default);
         Ok(receipt.memory.take(bytes).await?)
+    }
+
+    /// Estimates the disk space of the largest buckets. `None` if the store cannot do that.
+    pub(crate) fn estimate_bucket_sizes(&self) -> Option<StoreFuture<'static, DiskUsage>> {
+        self.inner.store.abilities().bucket_sizes.map(|sizes| sizes.estimate())
     }
 
     /// Whether other servers write to the same store. Then a request must [catch up](Self::catch_up) first.

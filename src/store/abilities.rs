@@ -22,6 +22,7 @@ use crate::domain::idempotency::UsedKey;
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::support::receipt::{Cause, Receipt, StoreError};
+use crate::support::telemetry::top::snapshot::DiskUsage;
 
 /// The abilities of a store.
 #[derive(Clone, Copy, Default)]
@@ -36,6 +37,7 @@ pub(crate) struct Abilities<'a> {
     pub(crate) transactions: Option<&'a dyn Transactions>,
     pub(crate) change_log: Option<&'a dyn ChangeLog>,
     pub(crate) disk: Option<&'a dyn Disk>,
+    pub(crate) bucket_sizes: Option<&'a dyn BucketSizes>,
     pub(crate) datacenters: Option<&'a dyn OtherDatacenters>,
     /// Only the store of a server with an archive has one.
     pub(crate) fence: Option<&'a Arc<Fence>>,
@@ -92,6 +94,12 @@ pub(crate) trait Clocks: Sync {
 pub(crate) trait Disk: Sync {
     /// Whether others may write so many bytes there.
     fn can_spare(&self, bytes: u64) -> bool;
+}
+
+/// Knows where its data is on disk.
+pub(crate) trait BucketSizes: Sync {
+    /// Estimates the disk space of the largest buckets. The cost is bounded, however large the store is.
+    fn estimate(&self) -> StoreFuture<'static, DiskUsage>;
 }
 
 /// Releases a claim when it is dropped, unless a write has used the claim.

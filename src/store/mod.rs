@@ -95,8 +95,8 @@ use crate::support::receipt::Receipt;
 use crate::support::telemetry::measure::Measure;
 
 pub(crate) use self::abilities::{
-    Abilities, Ages, BulkLoad, Clocks, DatacenterStatus, Deadlines, Disk, OtherDatacenters, PreparedClaim, Recovery,
-    Replication, ResolveRace, Scan, SharedRecords,
+    Abilities, Ages, BucketSizes, BulkLoad, Clocks, DatacenterStatus, Deadlines, Disk, OtherDatacenters, PreparedClaim,
+    Recovery, Replication, ResolveRace, Scan, SharedRecords,
 };
 pub(crate) use self::backoff::Backoff;
 pub(crate) use self::fence::Fence;

@@ -127,6 +127,7 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
         entry("search", Job(job(0, search::search)), "route search query, route search index, GET /v1/search/{search_index}/problems"),
         entry("search-indexes", Job(job(2000, search::come_and_go)), "ombak search, route search schema, GET /v1/search/{search_index}"),
         entry("monitors", Job(job(2000, monitors::monitor)), "ombak monitor, ombak pbc encode, ombak pbc decode, ombak pbc call"),
+        entry("top", Job(job(2000, monitors::top)), "ombak top, GET /v1/top"),
         entry("properties", Job(job(1000, properties::change)),
             "RpbGetBucketReq, RpbSetBucketReq, RpbResetBucketReq, RpbGetBucketTypeReq, RpbSetBucketTypeReq, route props, \
              route type props, ombak props get, ombak props set, ombak props reset, ombak bucket-type update"),

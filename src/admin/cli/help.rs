@@ -21,7 +21,7 @@ Run `ombak config show` to list all keys.";
 
 /// The headings, each with its commands. A command that is not named here comes under the last one.
 const GROUPS: [(&str, &[&str]); 7] = [
-    ("Run a server", &["serve", "stop", "status", "ping", "test", "ringready", "wait-for-service"]),
+    ("Run a server", &["serve", "stop", "status", "top", "ping", "test", "ringready", "wait-for-service"]),
     ("Set it up", &["config", "bucket-type", "props", "security", "cassandra"]),
     ("Read and write data", &["get", "put", "del", "fetch", "update", "watch", "changes", "map"]),
     ("Find data", &["buckets", "keys", "index", "search", "inspect"]),

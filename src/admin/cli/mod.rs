@@ -43,6 +43,8 @@ mod serve;
 pub(crate) mod status;
 mod status_summary;
 mod target;
+pub(crate) mod top;
+mod top_text;
 pub(crate) mod update;
 pub(crate) mod watch;
 

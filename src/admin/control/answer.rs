@@ -131,6 +131,7 @@ async fn refresh(admin: &Admin, request: &Request) {
         | Request::Staleness
         | Request::RiakStatus
         | Request::Notices
+        | Request::Top
         | Request::Node
         | Request::Stop
         | Request::Monitor { .. } => {}
@@ -207,6 +208,7 @@ async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Re
         Request::GroupRemove { member } => group()?.remove(&member).await.map(Answer::done)?,
         Request::GroupRecover { is_forced } => group()?.recover(is_forced).await.map(Answer::done)?,
         Request::Notices => Answer::done(admin.report.health.notices()),
+        Request::Top => Answer::done(&*admin.report.top().await),
         Request::RiakStatus => Answer::done(
             served.node.as_ref().map(|node| stats::printed(node, &admin.report.measures())).unwrap_or_default(),
         ),

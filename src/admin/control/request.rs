@@ -75,6 +75,8 @@ requests! {
     "group_recover": GroupRecover { is_forced: bool },
     /// Returns each `Notice`.
     "notices": Notices,
+    /// Returns a `Snapshot` of the next second.
+    "top": Top,
     /// Returns the text of `riak-admin status`.
     "riak_status": RiakStatus,
     /// Returns the names of the ready-made types that nobody has created, changed or written to.
@@ -102,4 +104,19 @@ requests! {
     "import_jsonl_with": ImportJsonlWith { options: ImportOptions },
     "import_riak": ImportRiak { plan: Box<Plan> },
     "monitor": Monitor { filter: RequestFilter },
+}
+
+impl Request {
+    /// The name under which `ombak top` lists the request's job as background work.
+    pub(super) fn job_name(&self) -> Option<&'static str> {
+        Some(match self {
+            Self::MapBackup { .. } => "ombak map backup",
+            Self::Compact => "ombak compact",
+            Self::Merge { .. } | Self::MergeWith { .. } => "ombak archive merge",
+            Self::Backup { .. } | Self::PinTables => "ombak backup",
+            Self::Export { .. } | Self::ExportWith { .. } => "ombak export",
+            Self::ImportJsonl | Self::ImportJsonlWith { .. } | Self::ImportRiak { .. } => "ombak import",
+            _ => return None,
+        })
+    }
 }

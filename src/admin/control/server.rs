@@ -16,12 +16,14 @@ use super::answer::{Answer, answer};
 use super::connection::{Connection, Served, while_there};
 use super::error::ControlError;
 use super::message::{CallReply, ControlReply, decode, encode};
+use super::request::Request;
 use super::socket::{IDLE_TIMEOUT, Line, SOCKET_NAME, bind, connect, exists, read_request, write_reply};
 use crate::api::riak::stats::Node;
 use crate::backup::archive::Roles;
 use crate::engine::atomix::MapError;
 use crate::group::Group;
 use crate::support::door::{Accept, Accepted, Accepting, Caller, Door, accept};
+use crate::support::telemetry::background;
 
 /// The server of the control socket, which is bound already.
 #[derive(Debug)]
@@ -130,12 +132,16 @@ async fn converse(stream: UnixStream, served: &Served, shutdown: &CancellationTo
             () = shutdown.cancelled() => return Ok(()),
             line = tokio::time::timeout(IDLE_TIMEOUT, read_request(&mut connection.reader, bytes_max)) => line??,
         };
+        let _job;
         let answer = match line {
             Line::Closed => return Ok(()),
             Line::TooLong => break ControlReply::failed(ControlError::LineTooLong),
             Line::ValueTooLong => break ControlReply::failed(MapError::ValueTooLarge { bytes_max }),
-            Line::Whole(line) => match decode(&line) {
-                Ok(request) => while_there(&mut connection.reader, answer(served, uid, request)).await,
+            Line::Whole(line) => match decode::<Request>(&line) {
+                Ok(request) => {
+                    _job = request.job_name().map(background::begin);
+                    while_there(&mut connection.reader, answer(served, uid, request)).await
+                }
                 Err(reason) => Some(Answer::failed(format!("request not understood: {reason}"))),
             },
         };

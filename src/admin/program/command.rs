@@ -43,6 +43,8 @@ enum Command {
     /// The exit code is 0 if the server on the data directory is healthy, 1 if it is not running or does not respond,
     /// and 3 if it reports a problem.
     Status(status::StatusArgs),
+    /// Show the busiest keys and clients, running requests and largest buckets
+    Top(cli::top::TopArgs),
     /// Print `pong` if the server responds
     Ping(node::PingArgs),
     /// Check that the server can write, read and delete an object
@@ -203,6 +205,7 @@ impl Arguments {
             Command::Services => wait(riak_output::services(&data_dir()?))?,
             Command::Transfers => wait(riak_output::transfers(&data_dir()?))?,
             Command::Status(args) => wait(status::run(args, &data_dir()?))?,
+            Command::Top(args) => wait(cli::top::run(args, &data_dir()?))?,
             Command::Ping(args) => wait(node::ping(args, &effective()?))?,
             Command::Test(args) => wait(node::test(args, &config()?))?,
             Command::Ringready(args) => wait(node::ringready(args, &config()?))?,

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use futures_util::{FutureExt, TryFutureExt};
+
 use super::descriptors::ConnectionLimits;
 use super::standbys::Feeds;
 use crate::admin::config::Config;
@@ -17,6 +19,7 @@ use crate::support::telemetry::health::{Health, Look, Notice};
 use crate::support::telemetry::measure::Measure;
 use crate::support::telemetry::metrics;
 use crate::support::telemetry::report::Report;
+use crate::support::telemetry::top::Top;
 use crate::support::tls::TlsServer;
 use crate::support::wall_clock;
 
@@ -65,6 +68,7 @@ impl Parts {
         health.set_write_check(move || {
             archive.is_current_primary() && group.as_ref().is_none_or(|group| group.status().role == "primary")
         });
+        let top = top(self.engine.clone());
         let data_dir = config.data_dir.clone();
         let connections_max = [(Door::Pbc, limits.riak), (Door::Http, limits.riak), (Door::Grpc, limits.grpc)];
         Report::new(health, move || {
@@ -75,6 +79,7 @@ impl Parts {
             measures.extend(connections_max.map(of_door));
             measures
         })
+        .with_top(top)
     }
 
     fn measures(&self) -> Vec<Measure> {
@@ -93,6 +98,12 @@ impl Parts {
         measures.extend(expires_at.map(|at| Measure::new(&metrics::TLS_CERTIFICATE_EXPIRATION, at)));
         measures
     }
+}
+
+fn top(engine: Engine) -> Top {
+    let is_shared = engine.is_shared();
+    let estimate = move || Some(engine.estimate_bucket_sizes()?.map_err(|error| error.to_string()).boxed());
+    Top::new(Box::new(estimate), is_shared)
 }
 
 fn datacenter_notices(engine: &Engine) -> Vec<Notice> {

@@ -14,6 +14,7 @@ use tonic::transport::server::Connected;
 use super::login_timeout::{LoginState, LoginTimeout};
 use crate::security::Logins;
 use crate::support::door::{Accepted, Accepting, Caller, ConnectionPermit, Door, Listener, accept};
+use crate::support::telemetry::clients::Client;
 use crate::support::telemetry::task;
 use crate::support::tls::{self, Entrance, MaybeTls, Protocols};
 
@@ -63,6 +64,8 @@ pub(super) struct Peer {
     /// The common name of the client's certificate, if it has shown one.
     pub(super) common_name: Option<Arc<str>>,
     pub(super) login: Arc<LoginState>,
+    /// The connection's entry in `ombak top`.
+    pub(super) client: Arc<Client>,
 }
 
 impl Peer {
@@ -71,7 +74,7 @@ impl Peer {
             Either::Left(_) => (false, None),
             Either::Right(stream) => (true, tls::common_name(stream).map(Into::into)),
         };
-        Self { caller, is_secret, common_name, login }
+        Self { caller, is_secret, common_name, login, client: Client::connect(caller.door.name(), caller.peer) }
     }
 }
 

@@ -85,6 +85,9 @@ where
             if let Some((logged, user)) = request.extensions().get::<LoggedUser>().zip(access.user()) {
                 logged.0.get_or_init(|| user.to_owned());
             }
+            if let Some((peer, user)) = request.extensions().get::<Peer>().zip(access.user()) {
+                peer.client.set_user(user);
+            }
             request.extensions_mut().insert(access);
             let mut anonymous = None;
             match request.extensions().get::<Peer>() {

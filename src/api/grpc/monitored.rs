@@ -1,4 +1,4 @@
-//! Shows the requests of `MapService` to monitors. Only their functions have them decoded.
+//! Shows the requests of `MapService` to monitors and `ombak top`. Only their functions have them decoded.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -8,6 +8,7 @@ use super::generated::atomix::pb::headers::RequestHeader;
 use super::generated::atomix::pb::map::Value;
 use super::header;
 use crate::support::telemetry::monitor::{Sighting, cut};
+use crate::support::telemetry::top::busiest;
 
 const VALUE_BYTES_MAX: usize = 100;
 
@@ -27,8 +28,12 @@ impl Monitored {
 type Parts<'a> = (&'a Option<RequestHeader>, &'a String, &'a Option<Value>);
 
 pub(super) fn note<T>(request: &Request<T>, parts: fn(&T) -> Parts<'_>) {
-    let Some(Monitored(noted)) = request.extensions().get() else { return };
     let (header, key, value) = parts(request.get_ref());
+    if busiest::is_on() {
+        let (_, map) = header::parse(header.clone());
+        busiest::count_atomix(&map.primitive_namespace, &map.primitive_name, key.as_bytes());
+    }
+    let Some(Monitored(noted)) = request.extensions().get() else { return };
     let (partition, map) = header::parse(header.clone());
     let (namespace, name, short) =
         (&map.primitive_namespace[..], &map.primitive_name[..], |bytes| cut(bytes, VALUE_BYTES_MAX));

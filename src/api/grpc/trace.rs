@@ -14,6 +14,7 @@ use super::login::LoggedUser;
 use super::monitored::Monitored;
 use crate::security::TrustedProxies;
 use crate::support::door::{Caller, Door};
+use crate::support::telemetry::clients::Running;
 use crate::support::telemetry::monitor;
 use crate::support::telemetry::request::{RequestInfo, RequestLog, RequestTrace, TraceContext};
 use crate::support::telemetry::requests::{Meter, Outcome, RequestKinds};
@@ -78,7 +79,9 @@ where
             ..RequestInfo::default()
         };
         let trace = RequestTrace::begin(self.log, 0, &info);
-        let meter = Meter::begin(KINDS.named(request.uri().path().trim_start_matches('/')), trace.began());
+        let kind = KINDS.named(request.uri().path().trim_start_matches('/'));
+        let meter = Meter::begin(kind, trace.began());
+        let running = request.extensions().get::<Peer>().map(|peer| peer.client.begin(kind, trace.began(), None));
         let answer = self.inner.call(request);
         Box::pin(async move {
             let (answer, work) = counted(trace.span(), Some(trace.began()), caught("a gRPC request", answer)).await;
@@ -86,6 +89,7 @@ where
             // An error has its status among the headers. Other answers have it after the body.
             let outcome = Outcome::of(!answer.headers().contains_key("grpc-status"));
             let now = Instant::now();
+            running.iter().for_each(Running::count);
             let _answered = meter.answered(now, outcome, &work);
             let mut trace = trace.answered(now, 0, outcome.name(), work, info);
             if let Some(monitored) = monitored {

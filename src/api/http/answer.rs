@@ -19,10 +19,12 @@ use crate::engine::Engine;
 use crate::support::budget::Reservation;
 use crate::support::door::Caller;
 use crate::support::receipt::Receipt;
+use crate::support::telemetry::clients::Running;
 use crate::support::telemetry::monitor::{self, NAME_BYTES_MAX, Sighting};
 use crate::support::telemetry::request::{RequestInfo, RequestLog, RequestTrace, Sequel, TraceContext, log_refusal};
 use crate::support::telemetry::requests::{Meter, Outcome};
 use crate::support::telemetry::task::caught;
+use crate::support::telemetry::top::busiest;
 use crate::support::telemetry::work::counted;
 
 /// Answers a request.
@@ -31,7 +33,7 @@ pub(super) async fn answer<A: Api>(
     api: &A,
     caller: Caller,
     request: Request<Incoming>,
-    at_work: AtWork,
+    mut at_work: AtWork,
 ) -> Response {
     let (parts, body) = request.into_parts();
     let head = Head::new(parts, caller);
@@ -40,6 +42,7 @@ pub(super) async fn answer<A: Api>(
     let info = || info(server, &head, &label);
     let log = RequestLog { slow: server.options.slow_request, all: server.options.access_log };
     let trace = RequestTrace::begin(log, 0, info);
+    at_work.list(&label, trace.began());
     let (mut held, mut receipt) = (Held::new(&head, body), Receipt::default());
     let (answered, work) = {
         // The future is large. Pinning it here avoids a move.
@@ -57,6 +60,9 @@ pub(super) async fn answer<A: Api>(
         counted(trace.span(), Some(trace.began()), caught("an HTTP request", answering)).await
     };
     held.drop_body(&head);
+    if busiest::is_on() {
+        count_for_top(&label, &held, &at_work);
+    }
     let answered = answered.unwrap_or_else(|panicked| Err(panicked.into()));
     let outcome = Outcome::of(answered.is_ok());
     let mut reason = held.failed_part.take().map(|(reason, severity)| {
@@ -99,14 +105,20 @@ pub(super) async fn answer<A: Api>(
     if let Some(reason) = reason {
         traced.fail(|| reason);
     }
+    let waiting = at_work.running.as_ref().filter(|_| !receipt.is_durable());
     if !receipt.is_durable() {
         answered.wait();
     }
+    waiting.inspect(|running| running.wait_for_durability(true));
     if let Err(failure) = receipt.await {
         traced.fail(|| failure.to_string());
         response = A::Error::of_receipt(failure).response(false);
     }
-    let sequel = if response.body().is_stream() { traced.sequel() } else { Sequel::default() };
+    let mut sequel = Sequel::default();
+    if response.body().is_stream() {
+        sequel = traced.sequel();
+        waiting.inspect(|running| running.wait_for_durability(false));
+    }
     drop((held.in_flight, answered, traced));
     if held.closes {
         response.headers_mut().insert("connection", HeaderValue::from_static("close"));
@@ -118,6 +130,18 @@ pub(super) async fn answer<A: Api>(
     server.guests.admit(&head, A::EXPOSED_HEADERS, &mut response);
     at_work.spell(A::spellings(&response), head.headers.contains_key("expect")).await;
     response.map(|body| body.with(memory).keeping(at_work, sequel))
+}
+
+/// Counts a request for its client, and for its key or for each key of its batch.
+#[cold]
+fn count_for_top(label: &Label<'_>, held: &Held, at_work: &AtWork) {
+    at_work.running.iter().for_each(Running::count);
+    for [bucket_type, bucket, key] in &held.batch_keys {
+        busiest::count_bucket(bucket_type, bucket, Some(key));
+    }
+    if let Some(name) = label.named_bucket().filter(|_| held.batch_keys.is_empty()) {
+        busiest::count_bucket(&name.bucket_type, &name.bucket, label.key);
+    }
 }
 
 /// Takes in what other servers have changed of properties and users.

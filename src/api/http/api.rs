@@ -71,3 +71,10 @@ pub(super) struct Label<'a> {
     /// Whether it asks for the state of the server. Then it needs no part of the budget.
     pub(super) is_of_server: bool,
 }
+
+impl Label<'_> {
+    /// The bucket, unless the route has none and leaves its name empty.
+    pub(super) fn named_bucket(&self) -> Option<&BucketName> {
+        self.bucket.filter(|name| !name.bucket.is_empty())
+    }
+}

@@ -23,7 +23,7 @@ use super::wire::{Patience, Wire};
 use super::work::{AtWork, InWork};
 use crate::security::Logins;
 use crate::support::door::{Budget, Caller, SMALL_BYTES_MAX, SharedSocket};
-use crate::support::telemetry::task;
+use crate::support::telemetry::{clients, task};
 
 /// The number of unread bytes of bodies that an HTTP/2 connection may send.
 const WINDOW_BYTES: u32 = SMALL_BYTES_MAX as u32;
@@ -109,7 +109,7 @@ impl Server {
         let is_stranger = self.logins.as_ref().is_some_and(Logins::are_asked_for);
         let login = since.checked_add(login_timeout).filter(|_| is_stranger);
         let patience = Patience { head: request_timeout, write: write_timeout, idle: idle_timeout, login };
-        let in_work = InWork::default();
+        let in_work = InWork::of(clients::Client::connect(caller.door.name(), caller.peer));
         let wire = Wire::new(stream, socket, patience, in_work.clone());
         let service = service_fn(|request| {
             let at_work = in_work.begin(request.version() == Version::HTTP_2);

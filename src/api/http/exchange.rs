@@ -20,6 +20,7 @@ use crate::support::budget::Reservation;
 use crate::support::door::Share;
 use crate::support::telemetry::monitor;
 use crate::support::telemetry::request::Severity;
+use crate::support::telemetry::top::busiest;
 
 const EXCERPT_BYTES_MAX: usize = 1_000;
 
@@ -44,7 +45,7 @@ pub(super) struct Held {
     pub(super) closes: bool,
     /// The beginning of the body, while there are monitors.
     pub(super) excerpt: Option<String>,
-    /// The bucket type, bucket and key of each object in a batch, while there are monitors.
+    /// The bucket type, bucket and key of each object in a batch, while `ombak monitor` or `ombak top` is running.
     pub(super) batch_keys: Vec<[Bytes; 3]>,
     /// The time for which the request has [waited](Exchange::idle).
     pub(super) idle: Duration,
@@ -59,7 +60,7 @@ impl Held {
     }
 
     pub(super) fn note_batch_keys(&mut self, names: impl Iterator<Item = ObjectName>) {
-        if monitor::is_on() {
+        if monitor::is_on() || busiest::is_on() {
             self.batch_keys = names.map(|name| [name.bucket.bucket_type, name.bucket.bucket, name.key]).collect();
         }
     }
@@ -82,6 +83,13 @@ impl Held {
 }
 
 impl Exchange<'_> {
+    /// Shows the request's user in `ombak top`. An API calls this after the login.
+    pub(super) fn note_user(&self, user: Option<&str>) {
+        if let Some((running, user)) = self.at_work.running.as_ref().zip(user) {
+            running.set_user(user);
+        }
+    }
+
     /// Waits until the server can take one more request. An API calls this after the login.
     pub(super) async fn admit(&mut self) {
         self.held.in_flight = (self.at_work.seat(&self.server.shared_seats).await, self.server.budget.request().await);

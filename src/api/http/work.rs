@@ -2,11 +2,15 @@
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Instant;
 
 use bytes::Bytes;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
+use super::api::Label;
 use super::spelling::Spellings;
+use crate::support::telemetry::clients::{Client, Running};
+use crate::support::telemetry::top::snapshot::bucket_text;
 
 /// The state of a connection's requests. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -14,6 +18,8 @@ pub(super) struct InWork(Arc<Known>);
 
 #[derive(Debug, Default)]
 struct Known {
+    /// The connection's entry in `ombak top`.
+    client: Option<Arc<Client>>,
     /// The number of requests whose answers are not complete.
     requests: AtomicUsize,
     /// The number of pieces of answers over HTTP/2 that the client has not taken yet.
@@ -31,10 +37,14 @@ struct Known {
 }
 
 impl InWork {
+    pub(super) fn of(client: Arc<Client>) -> Self {
+        Self(Arc::new(Known { client: Some(client), ..Known::default() }))
+    }
+
     /// Begins a request. Over HTTP/2, a client can stop a single answer while the stream itself can still be written.
     pub(super) fn begin(&self, is_http_2: bool) -> AtWork {
         self.0.requests.fetch_add(1, Ordering::Relaxed);
-        AtWork { known: self.0.clone(), is_http_2 }
+        AtWork { known: self.0.clone(), is_http_2, running: None }
     }
 
     /// Notes that the library has written all that it holds.
@@ -74,9 +84,18 @@ impl InWork {
 pub(super) struct AtWork {
     known: Arc<Known>,
     is_http_2: bool,
+    /// The request's entry in `ombak top`.
+    pub(super) running: Option<Running>,
 }
 
 impl AtWork {
+    /// Lists the request in `ombak top` until its answer is complete.
+    pub(super) fn list(&mut self, label: &Label<'_>, began: Instant) {
+        let bucket = label.named_bucket().filter(|_| label.key.is_none());
+        let bucket = bucket.map(|name| bucket_text(&name.bucket_type, &name.bucket));
+        self.running = self.known.client.as_ref().map(|client| client.begin(label.kind, began, bucket));
+    }
+
     /// Notes that the client has logged in, or does not need to.
     pub(super) fn let_in(&self) {
         self.known.is_let_in.store(true, Ordering::Relaxed);

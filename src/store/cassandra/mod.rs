@@ -582,6 +582,7 @@ impl StoreBase for CassandraStore {
             update_bytes_max: Some(writes::MUTATION_BYTES_MAX),
             change_log: Some(&self.writer.changes),
             disk: None,
+            bucket_sizes: None,
             datacenters: self.reader.datacenters.is_some().then_some(self),
             has_local_conditions: !self.options.claims,
             has_datacenter_conflict: Some(self.database().has_datacenter_conflict()),

@@ -19,6 +19,7 @@ use crate::store::pacing::{HOLD_INTERVAL, RemovalPacer};
 use crate::support::activity;
 use crate::support::receipt::watermark::LogPosition;
 use crate::support::receipt::{FailureKind, StoreError};
+use crate::support::telemetry::background;
 use crate::support::wall_clock;
 
 /// The pause after a sweep could not end because of other writes.
@@ -90,6 +91,7 @@ impl<'a> Flusher<'a> {
         watermarks.durable.wait(frozen.position).blocking_recv().unwrap_or(Err(StoreError::Closed))?;
         self.check_room(&frozen.memtable)?;
         self.commits.backlog.iter().try_for_each(|backlog| backlog.prepare_flush())?;
+        let _job = background::begin("memtable flush");
         let began = Instant::now();
         let slack = || if frozen.is_last { 0.0 } else { self.commits.flush_slack() };
         tree.flush(&frozen.memtable, metadata::of_flush(frozen.position, frozen.is_last), slack)?;

@@ -30,6 +30,7 @@ mod tree;
 
 // Writes, the commit log, and the threads.
 mod backlog;
+mod bucket_sizes;
 mod change_log;
 mod change_rows;
 mod cleanup;

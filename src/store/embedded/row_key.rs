@@ -330,6 +330,17 @@ pub(super) fn parse_name(key: &[u8]) -> Result<ObjectName, StoreError> {
     Ok(ObjectName { bucket: BucketName { bucket_type, bucket }, key })
 }
 
+/// The bucket in the key of a header. `None` if the key is cut before the end of the bucket's name.
+pub(super) fn parse_bucket(key: &[u8]) -> Option<BucketName> {
+    let (bucket_type, rest) = take_part(key.strip_prefix(&[NAMES])?)?;
+    Some(BucketName { bucket_type, bucket: take_part(rest)?.0 })
+}
+
+/// The prefix of all indexes of a bucket.
+pub(super) fn indexes(bucket: &BucketName) -> Vec<u8> {
+    parts(INDEXES, &[&bucket.bucket_type, &bucket.bucket])
+}
+
 /// The prefix of an index.
 pub(super) fn index(bucket: &BucketName, index: &[u8]) -> Vec<u8> {
     parts(INDEXES, &[&bucket.bucket_type, &bucket.bucket, index])

@@ -24,7 +24,7 @@ use super::tree::counts::RowCounts;
 use super::tree::layers::TreeView;
 use super::tree::tables::TableCounts;
 use super::tree::view::{Range, View};
-use super::{identity, maps, metadata, unsecured};
+use super::{bucket_sizes, identity, maps, metadata, unsecured};
 use crate::domain::atomix::{Change, KeyPage, MapEntry, MapKey, PageLimits, Partition};
 use crate::domain::cell::{CellKey, Path};
 use crate::domain::delta::Delta;
@@ -36,8 +36,8 @@ use crate::domain::selection::{LiveCells, Selection};
 use crate::store::maps::{MapDelta, MapStore, PartitionState, Tombstone};
 use crate::store::write_budget::WriteBudget;
 use crate::store::{
-    Abilities, Ages, Deadlines, Demand, Fence, Grant, ObjectState, OpenObject, Records, Resolve, SECURITY_RECORD, Seen,
-    Snapshot, Store, StoreBase, StoreFuture, TombstonePage, values_bytes,
+    Abilities, Ages, BucketSizes, Deadlines, Demand, Fence, Grant, ObjectState, OpenObject, Records, Resolve,
+    SECURITY_RECORD, Seen, Snapshot, Store, StoreBase, StoreFuture, TombstonePage, values_bytes,
 };
 use crate::support::receipt::watermark::LogPosition;
 use crate::support::receipt::{Receipt, StoreError};
@@ -45,6 +45,7 @@ use crate::support::telemetry::measure::{DurableCounts, Measure};
 use crate::support::telemetry::metrics;
 use crate::support::telemetry::tally::{self, Task};
 use crate::support::telemetry::task::{ThreadPool, spawn_blocking};
+use crate::support::telemetry::top::snapshot::DiskUsage;
 use crate::support::telemetry::work::{self, Work};
 use crate::support::wall_clock;
 
@@ -467,6 +468,7 @@ impl StoreBase for EmbeddedStore {
             transactions: Some(self),
             change_log: Some(self),
             disk: Some(self.commits.space()),
+            bucket_sizes: Some(self),
             fence: self.fence.as_ref(),
             ..Abilities::default()
         }
@@ -641,6 +643,16 @@ impl Store for EmbeddedStore {
     ) -> StoreFuture<'a, Vec<Posting>> {
         let (bucket, range, after) = (bucket.clone(), range.clone(), after.cloned());
         self.scan(receipt, move |view| index::postings(view, &bucket, &range, after.as_ref(), limit))
+    }
+}
+
+impl BucketSizes for EmbeddedStore {
+    fn estimate(&self) -> StoreFuture<'static, DiskUsage> {
+        let tree = self.tree().clone();
+        let estimate = move || bucket_sizes::estimate(&tree.stored(), &|| tree.tables().is_stopping());
+        Box::pin(async {
+            spawn_blocking("an estimate of bucket sizes", estimate).await.map_err(|_| StoreError::Closed)?
+        })
     }
 }
 

@@ -11,6 +11,7 @@ mod layouts;
 mod model;
 mod quarantine;
 mod scans;
+mod sizes;
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;

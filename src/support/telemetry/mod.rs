@@ -2,6 +2,8 @@
 //! Knows: tasks and their panics, the names of requests, the work that they cost the store, the names of metrics.
 //! Must not know: any other module, so that every module may use it.
 
+pub(crate) mod background;
+pub(crate) mod clients;
 pub(crate) mod clock;
 mod counter;
 pub(crate) mod exposition;
@@ -18,5 +20,6 @@ pub(crate) mod request;
 pub(crate) mod requests;
 pub(crate) mod tally;
 pub(crate) mod task;
+pub(crate) mod top;
 pub(crate) mod traffic;
 pub(crate) mod work;

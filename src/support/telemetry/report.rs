@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use super::health::{Checked, Health};
 use super::measure::Measure;
+use super::top::Top;
+use super::top::snapshot::Snapshot;
 use super::{metrics, process, requests, tally, task, traffic};
 
 /// The health and the metrics of the server. Clones share them.
@@ -12,12 +14,22 @@ pub struct Report {
     /// The checks that say whether the server is ready.
     pub health: Health,
     parts: Arc<dyn Fn() -> Vec<Measure> + Send + Sync>,
+    top: Arc<Top>,
 }
 
 impl Report {
     /// A report with these checks. `parts` returns the metrics of other modules, such as the store.
     pub fn new(health: Health, parts: impl Fn() -> Vec<Measure> + Send + Sync + 'static) -> Self {
-        Self { health, parts: Arc::new(parts) }
+        Self { health, parts: Arc::new(parts), top: Arc::default() }
+    }
+
+    pub(crate) fn with_top(self, top: Top) -> Self {
+        Self { top: Arc::new(top), ..self }
+    }
+
+    /// Samples the server's activity, which takes a second or a few.
+    pub(crate) async fn top(&self) -> Arc<Snapshot> {
+        self.top.sample(&|| self.measures()).await
     }
 
     /// The current values of all metrics.

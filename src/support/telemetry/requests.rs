@@ -49,7 +49,7 @@ static DURABILITY_WAITS: Histogram = Histogram::new();
 
 /// The number of a kind of request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct RequestKind(u16);
+pub(crate) struct RequestKind(pub(super) u16);
 
 impl RequestKind {
     /// The kind with this front end and name. Front ends should call this once for each kind.
@@ -64,6 +64,11 @@ impl RequestKind {
             names.len() - 1
         });
         Self(number as u16)
+    }
+
+    pub(super) fn name(self) -> String {
+        let names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
+        names.get(usize::from(self.0)).map(|(_, name)| name.clone()).unwrap_or_default()
     }
 }
 
@@ -152,11 +157,12 @@ pub(crate) struct Totals {
     pub(crate) times: Distribution,
 }
 
-/// Adds up the requests to some front ends, except those of one kind.
-pub(crate) fn totals(counted: &[&str], except: RequestKind) -> Totals {
+/// Adds up the requests to some front ends, except those of some kinds.
+pub(crate) fn totals(counted: &[&str], except: &[RequestKind]) -> Totals {
     let doors: Vec<_> = NAMES.lock().unwrap_or_else(PoisonError::into_inner).iter().map(|(door, _)| *door).collect();
     let mut totals = Totals::default();
-    let is_counted = |(kind, door): &(usize, &str)| counted.contains(door) && *kind != usize::from(except.0);
+    let is_counted =
+        |(kind, door): &(usize, &str)| counted.contains(door) && !except.contains(&RequestKind(*kind as u16));
     for (kind, door) in doors.into_iter().enumerate().filter(is_counted) {
         let (all, errors) = totals.doors.entry(door).or_default();
         for outcome in Outcome::ALL {

@@ -13,6 +13,7 @@ mod packaging;
 mod pbc;
 mod requests;
 mod scripts;
+pub mod top;
 mod usability;
 
 use std::io::{Seek, Write};

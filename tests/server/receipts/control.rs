@@ -14,13 +14,15 @@ use ombak::message::Reply;
 use ombak::message::generated::map_field::MapFieldType;
 use ombak::security::{Algorithm, Security};
 use ombak::telemetry::report::Report;
+use serde_json::{Value as Json, json};
 use tokio_util::sync::CancellationToken;
 
+use crate::commands::top::matching;
 use crate::in_process::InProcess;
 use crate::receipts::grpc::{serve_maps, visible_value};
 use crate::receipts::{server, wait_for_disk_waiters, wait_until_visible};
 use crate::requests::{field, get, in_set, map, put, set, update};
-use crate::support::{frame, wait_until};
+use crate::support::{frame, ombak, wait_until};
 
 /// No standby takes part in these tests. `a_standby_is_fed_what_no_power_failure_takes_back` checks what standbys get.
 struct NoStandbys;
@@ -206,4 +208,29 @@ fn check_during_stall(cases: Vec<(ControlRequest, Shows)>) {
     });
     drop(maps);
     assert!(matches!(server.connect().ask(&get("default", "last", "k")), Reply::Get(_)));
+}
+
+#[test]
+fn top_lists_the_oldest_request_that_was_stuck_on_the_disk_before_it_started() {
+    let server = server();
+    server.runtime.as_ref().unwrap().block_on(async { serve_control(&server, serve_maps(&server).await.0).await });
+    let mut connection = server.connect();
+    let client = json!({ "client": connection.stream.local_addr().unwrap().to_string() });
+    let running = || {
+        let output = ombak().arg("--data-dir").arg(server.data_dir()).args(["top", "--once", "--json"]).output();
+        let sample: Json = serde_json::from_slice(&output.unwrap().stdout).unwrap();
+        let entries = matching(&sample["running"], &client).into_iter();
+        entries.map(|entry| json!([entry["request"], entry["waits_for_durability"]])).collect::<Vec<_>>()
+    };
+    server.disk.stall();
+    for request in [put("default", "b", "stuck", "v"), get("default", "b", "stuck")] {
+        connection.send(&frame(request.code().number(), &request.encode()));
+    }
+    server.disk.wait_until_asked();
+    // Other servers in this process may fill the list for a while.
+    wait_until("the put is listed", || running() == [json!(["RpbPutReq", true])]);
+    server.disk.go_on();
+    connection.receive();
+    connection.receive();
+    assert_eq!(running(), [] as [Json; 0]);
 }

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { execSync } from "node:child_process";
+import { randomBytes } from "node:crypto";
 import { becomes } from "./browser.mjs";
 
 const ALICE = ["maps/users", "alice"];
@@ -49,6 +50,32 @@ export default {
     await tab.open();
     const resources = () => tab.page.getByLabel("Resources").textContent();
     await becomes(resources, /^Memory[\d.]+ [MG]iBData on disk[\d.]+ \w+Free on disk[\d.]+ .iB of [\d.]+ .iBConnections[1-9]\d*$/);
+  },
+
+  async "health lists the busiest keys as text, the clients and the largest buckets"(tab, server) {
+    const key = "<img src=x>";
+    server.put("photos", "large", randomBytes(40000).toString("hex"));
+    server.run(["compact"]);
+    await tab.open();
+    const list = (title) => tab.page.getByLabel(title).innerText();
+    const busy = () => {
+      server.update("counters/c", key, 1);
+      return list("Busiest keys");
+    };
+    await becomes(busy, /counters\/c\s+<img src=x>/);
+    assert.equal(await tab.page.locator(".top img").count(), 0);
+    await becomes(() => list("Clients"), /127\.0\.0\.1\s+\d+ http/);
+    await becomes(() => list("Largest buckets"), /KiB\s+default\/photos/);
+  },
+
+  "health hides the busiest keys from a user who lacks a permission": {
+    server: { secure: true },
+    async run(tab) {
+      await tab.open();
+      await tab.logIn("reader");
+      await tab.sees(/busiest keys and clients cannot be shown.*riak_kv.list_buckets/);
+      assert.equal(await tab.page.getByLabel("Busiest keys").isVisible(), false);
+    },
   },
 
   async "the keyboard alone reaches a map, edits it and removes from it"(tab, server) {

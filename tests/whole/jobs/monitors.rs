@@ -1,11 +1,12 @@
-//! A monitor must show a request of `ombak pbc`, while another one reads nothing.
+//! A monitor must show a request of `ombak pbc`, while another one reads nothing. `ombak top` must show a client.
 
 use std::io::{BufRead, BufReader};
 use std::process::Child;
 
 use fastrand::Rng;
 
-use crate::clients::{Failure, Outcome};
+use crate::clients::http::Http;
+use crate::clients::{Failure, Outcome, json};
 use crate::program::{Place, finish};
 use crate::round::{OWN, Round, TICK};
 use crate::support::text;
@@ -50,4 +51,18 @@ pub fn monitor(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     } else {
         Err(Failure::new(format!("the monitor shows {shown}")))
     }
+}
+
+pub fn top(_: &Round, place: &Place, _: &mut Rng) -> Outcome {
+    let mut http = Http::open(place)?;
+    let of_route = http.get("/v1/top")?.json()?;
+    let of_command = json::parse(&place.run(&["top", "--once", "--json"])?);
+    for sample in [of_route, of_command] {
+        assert!(sample["disk"].is_object() || sample["notes"][0].is_string(), "{sample}");
+        let clients = sample["clients"].as_array().unwrap();
+        if !clients.iter().any(|client| client["door"] == "http" && client["connections"] != 0) {
+            return Err(Failure::new(format!("top does not show the open HTTP connection: {sample}")));
+        }
+    }
+    Ok(())
 }

@@ -41,6 +41,7 @@ pub(super) const FILES: &[(&str, &str)] = &[
     ("sidebar.js", include_str!("files/sidebar.js")),
     ("status.js", include_str!("files/status.js")),
     ("table.js", include_str!("files/table.js")),
+    ("top.js", include_str!("files/top.js")),
     ("unindexed.js", include_str!("files/unindexed.js")),
     ("warning.js", include_str!("files/warning.js")),
     ("watch.js", include_str!("files/watch.js")),

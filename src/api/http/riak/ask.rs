@@ -90,6 +90,7 @@ impl<'a> Ask<'a> {
             if has_token || logins.is_none() || access.user().is_some() {
                 self.exchange.at_work.let_in();
             }
+            self.exchange.note_user(access.user());
             self.access = Some(access);
             // Requests of operators get an answer even if the server has no room for more requests of clients.
             if !self.route.is_of_server() {

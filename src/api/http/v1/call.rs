@@ -80,6 +80,7 @@ pub(super) fn require(access: &Access, need: Need, name: &ObjectName) -> Result<
         Need::OnBucket(permission) => on_bucket(permission),
         // The name of an object has no index.
         Need::OnIndex(permission) => access.require(permission, Place::Any),
+        Need::OnAny(permissions) => permissions.iter().try_for_each(|it| access.require(*it, Place::Any)),
         Need::AnyWrite => {
             on_bucket(Permission::PUT).or_else(|denied| on_bucket(Permission::DELETE).map_err(|_| denied))
         }

@@ -13,6 +13,7 @@ use crate::security::Permission;
 pub(super) enum Action {
     Document,
     Status,
+    Top,
     Types,
     Buckets,
     Keys,
@@ -46,6 +47,8 @@ pub(super) enum Need {
     OnIndex(Permission),
     /// To put or to delete in the bucket. Each item then needs its own.
     AnyWrite,
+    /// All of these permissions, granted on `any`.
+    OnAny(&'static [Permission]),
 }
 
 pub(super) const LIST: Need = Need::OnBucket(Permission::LIST_KEYS);
@@ -78,7 +81,7 @@ impl Endpoint {
 
     /// Whether it is answered even if the server has no room for more requests of clients.
     pub(super) fn is_of_server(&self) -> bool {
-        matches!(self.action, Action::Document | Action::Status)
+        matches!(self.action, Action::Document | Action::Status | Action::Top)
     }
 }
 
@@ -88,7 +91,7 @@ macro_rules! of_key {
     };
 }
 
-pub(super) static ENDPOINTS: [Endpoint; 22] = [
+pub(super) static ENDPOINTS: [Endpoint; 23] = [
     Endpoint {
         action: Action::Document,
         name: "v1_openapi",
@@ -110,6 +113,18 @@ pub(super) static ENDPOINTS: [Endpoint; 22] = [
         body: None,
         answer: Some("Status"),
         summary: "Get the server's health and its request statistics since startup",
+    },
+    Endpoint {
+        action: Action::Top,
+        name: "v1_top",
+        method: Method::GET,
+        path: "/v1/top",
+        // No permission covers the addresses and names of other users, so they need that of an administrator.
+        need: Need::OnAny(&[Permission::LIST_BUCKETS, Permission::LIST_KEYS, Permission::SET_BUCKET_TYPE]),
+        parameters: &[],
+        body: None,
+        answer: Some("Top"),
+        summary: "Get one sample of `ombak top`",
     },
     Endpoint {
         action: Action::Types,

@@ -22,6 +22,7 @@ mod schemas;
 mod search;
 mod search_problems;
 mod status;
+mod top;
 mod transactions;
 mod values;
 mod watch;
@@ -44,6 +45,7 @@ use crate::domain::precondition::Version;
 use crate::engine::{Engine, Guarantees};
 use crate::security::Access;
 use crate::support::receipt::Receipt;
+use crate::support::telemetry::clients::Running;
 
 pub(super) use self::call::{Shared, V1};
 
@@ -102,6 +104,7 @@ impl V1 {
             server.guests.check_origin(head)?;
             if let Some(logins) = server.logins.as_ref().filter(|logins| logins.are_asked_for()) {
                 access = log_in(logins, server.guests.is_secure, head).await?;
+                exchange.note_user(access.user());
             }
             exchange.at_work.let_in();
         }
@@ -126,11 +129,15 @@ impl V1 {
         ) {
             receipt.memory.mark_bulk();
         }
+        if matches!(endpoint.action, Action::Watch | Action::Changes | Action::Top) {
+            exchange.at_work.running.iter().for_each(Running::hide);
+        }
         let engine = &self.shared.engine;
         let call = Call { api: self, engine, name, member, parameters, guarantees, access, exchange, receipt };
         let response = match endpoint.action {
             Action::Document => Ok(response::json(StatusCode::OK, openapi::document())),
             Action::Status => Ok(status::status(&call)),
+            Action::Top => Ok(Box::pin(top::top(call)).await),
             Action::Types => lists::types(&call),
             Action::Buckets => lists::buckets(call).await,
             Action::Keys => lists::keys(call).await,

@@ -73,6 +73,9 @@ fn describe(endpoint: &Endpoint) -> Json {
         Need::Nothing => "no login".to_owned(),
         Need::Login => "a login".to_owned(),
         Need::AnyWrite => "the permission riak_kv.put or riak_kv.delete for each write".to_owned(),
+        Need::OnAny(permissions) => {
+            format!("the permissions {} on any", permissions.iter().map(|it| it.name()).collect::<Vec<_>>().join(", "))
+        }
         Need::OnType(permission) | Need::OnBucket(permission) | Need::OnIndex(permission) => {
             format!("the permission {}", permission.name())
         }

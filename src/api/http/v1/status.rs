@@ -18,7 +18,8 @@ use crate::support::telemetry::requests::totals;
 pub(super) fn status(call: &Call<'_, '_>) -> Response {
     let checked = call.api.shared.report.health.check();
     // Otherwise an idle server would show the requests of the console.
-    let totals = totals(&[Door::Pbc, Door::Http, Door::Grpc].map(Door::name), kind_of(Some(Action::Status)));
+    let own = [Action::Status, Action::Top].map(Some).map(kind_of);
+    let totals = totals(&[Door::Pbc, Door::Http, Door::Grpc].map(Door::name), &own);
     let requests =
         totals.doors.iter().map(|(door, (all, errors))| json!({ "door": door, "count": all, "errors": errors }));
     let latency = totals.times.up_to_seconds().into_iter();

@@ -12,13 +12,15 @@ use super::refusal::Refusal;
 use super::state::{ClientState, Service};
 use super::stream::Replies;
 use super::{error, login, permission};
-use crate::api::pbc::message::Reply;
+use crate::api::pbc::message::{DecodedRequest, Place, Reply};
 use crate::api::riak::job_error;
+use crate::domain::key::DEFAULT_TYPE;
 use crate::engine::{EngineError, Turn};
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::monitor::Sighting;
 use crate::support::telemetry::request::RequestInfo;
 use crate::support::telemetry::task::caught;
+use crate::support::telemetry::top::busiest;
 
 /// The answer to a request. A reply may be sent when [`settled`] allows it for the reply's receipt.
 #[derive(Debug)]
@@ -103,6 +105,9 @@ impl Service {
         let code = self.served_code(code)?;
         let request = decode(&self.engine, code, payload, turn).await?;
         permission::check(&state.access, code, &request)?;
+        if busiest::is_on() {
+            count_for_top(&request);
+        }
         dispatch(self, state, request, receipt).await
     }
 
@@ -110,6 +115,13 @@ impl Service {
     pub(crate) fn sight(&self, state: &ClientState, code: u8, payload: &Bytes, may_fail: bool) -> Sighting {
         let assumed = self.map_op_options(state).layout_for(None);
         RawRequest { caller: state.caller, code, payload: payload.clone() }.sight(assumed, may_fail)
+    }
+}
+
+#[cold]
+fn count_for_top(request: &DecodedRequest) {
+    if let Place { bucket_type, bucket: Some(bucket), key } = request.place() {
+        busiest::count_bucket(bucket_type.map_or(DEFAULT_TYPE, |name| name), bucket, key.map(|key| &key[..]));
     }
 }
 

@@ -133,6 +133,14 @@ impl ClientState {
         Self { login, ..self }
     }
 
+    pub(crate) fn caller(&self) -> Caller {
+        self.caller
+    }
+
+    pub(crate) fn user(&self) -> Option<&str> {
+        self.access.user()
+    }
+
     /// Logs that the client has sent something which is no frame.
     pub(crate) fn note_bad_frame(&self, reason: &str) {
         refused::frame(self.caller.peer, reason);

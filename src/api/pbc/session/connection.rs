@@ -30,8 +30,10 @@ use crate::api::pbc::service::{
 use crate::support::budget::Reservation;
 use crate::support::door::{Budget, Door, SMALL_BYTES_MAX, Share, Stream};
 use crate::support::receipt::Receipt;
+use crate::support::telemetry::clients::{Client, Running};
 use crate::support::telemetry::request::{AnsweredTrace, RequestInfo, RequestLog, RequestTrace};
 use crate::support::telemetry::requests::{Meter, Outcome, RequestKind};
+use crate::support::telemetry::top::snapshot::bucket_text;
 use crate::support::telemetry::work::counted;
 
 /// The largest number of bytes that one read returns.
@@ -126,8 +128,9 @@ pub struct Connection<S> {
 impl<S: Stream> Connection<S> {
     /// A connection on a stream from which nothing was read yet.
     pub fn new(stream: S, state: ClientState, service: Service, budget: Budget, options: SessionOptions) -> Self {
+        let client = Client::connect(Door::Pbc.name(), state.caller().peer);
         Self {
-            peer: Peer::new(stream, Pipeline::default(), options.write_timeout),
+            peer: Peer::new(stream, Pipeline::new(client), options.write_timeout),
             codec: codec(&state, &options),
             input: BytesMut::new(),
             input_bytes_most: 0,
@@ -258,6 +261,9 @@ impl<S: Stream> Connection<S> {
             payload.as_mut().zeroize();
         }
         self.codec = codec(&self.state, &self.options);
+        if let Some(user) = self.state.user() {
+            self.peer.pipeline.client.set_user(user);
+        }
         answered.unwrap_or(Ok(Some(End::TimedOut)))
     }
 
@@ -271,7 +277,10 @@ impl<S: Stream> Connection<S> {
         };
         let log = RequestLog { slow: self.options.slow_request, all: self.options.access_log };
         let trace = RequestTrace::begin(log, frame.payload.len(), || self.request_info(&frame));
-        let meter = Meter::begin(KINDS[usize::from(frame.code)], trace.began());
+        let kind = KINDS[usize::from(frame.code)];
+        let meter = Meter::begin(kind, trace.began());
+        self.peer.pipeline.client.begin_executing(kind, trace.began());
+        self.peer.pipeline.client.count_request();
         let mut receipt = Receipt::default();
         let (response, work) = {
             // These futures are large. Pinned here, they are not moved.
@@ -286,6 +295,7 @@ impl<S: Stream> Connection<S> {
             Response::Handshake(_) if self.has_unread().await => return Ok(Some(End::Refused)),
             Response::Handshake(reply) => (reply, Some(End::Handshake)),
             Response::Stream(replies) => {
+                let _running = self.list_stream(&frame, kind, trace.began());
                 let now = time::Instant::now();
                 let _answered = meter.answered(now, Outcome::Stream, &work);
                 let mut trace = trace.answered(now, 0, "stream", work, || self.request_info(&frame));
@@ -321,6 +331,15 @@ impl<S: Stream> Connection<S> {
 
     fn request_info(&self, frame: &Frame) -> RequestInfo {
         request_info(&self.state, frame.code, &frame.payload)
+    }
+
+    /// Lists a stream in `ombak top` until its last reply.
+    fn list_stream(&self, frame: &Frame, kind: RequestKind, began: time::Instant) -> Running {
+        let RequestInfo { bucket_type, bucket, .. } = self.request_info(frame);
+        let bucket = (!bucket.is_empty()).then(|| bucket_text(bucket_type.as_bytes(), bucket.as_bytes()));
+        let client = &self.peer.pipeline.client;
+        client.end_executing();
+        client.begin(kind, began, bucket)
     }
 
     /// Sends the replies of a stream when they are ready, several in one write if possible. If a reply can never be

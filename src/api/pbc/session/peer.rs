@@ -115,12 +115,13 @@ mod tests {
     use tokio::task::yield_now;
 
     use super::*;
+    use crate::support::telemetry::clients::Client;
 
     #[tokio::test]
     async fn work_that_yields_gives_other_connections_their_turn() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let mut peer = Peer::new(stream, Pipeline::default(), Duration::MAX);
+        let mut peer = Peer::new(stream, Pipeline::new(Client::connect("pbc", None)), Duration::MAX);
         let mut attending = pin!(peer.attend(yield_now()));
         assert!(attending.as_mut().now_or_never().is_none());
         attending.await.unwrap();

@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 use std::{io, mem};
@@ -18,6 +19,7 @@ use crate::api::pbc::service::settled;
 use crate::support::budget::Reservation;
 use crate::support::door::{Door, Share};
 use crate::support::receipt::Receipt;
+use crate::support::telemetry::clients::{Client, Stamp};
 use crate::support::telemetry::request::AnsweredTrace;
 use crate::support::telemetry::requests::Answered;
 
@@ -28,8 +30,9 @@ const GATHERED_BYTES_MAX: usize = 16 * 1024;
 const KEPT_BYTES_MAX: usize = 64 * 1024;
 
 /// The replies that have not been written yet.
-#[derive(Default)]
 pub(super) struct Pipeline {
+    /// The connection's entry in `ombak top`.
+    pub(super) client: Arc<Client>,
     /// Replies that wait for the disk, or follow such a reply, in order.
     held: VecDeque<Held>,
     ready: Ready,
@@ -46,6 +49,7 @@ struct Ready {
 struct Held {
     receipt: Receipt,
     frame: ReplyFrame,
+    stamp: Stamp,
     /// The request's part of the budget. It ends when the reply may be written.
     _request: Share,
 }
@@ -116,16 +120,24 @@ impl Ready {
 }
 
 impl Pipeline {
+    pub(super) fn new(client: Arc<Client>) -> Self {
+        Self { client, held: VecDeque::new(), ready: Ready::default() }
+    }
+
     /// Adds the reply to the next request.
     #[inline(always)]
     pub(super) fn push(&mut self, mut frame: ReplyFrame, receipt: Receipt, request: Share) {
+        let stamp = self.client.end_executing();
         if self.held.is_empty() && receipt.is_durable() {
             self.ready.add(&mut frame);
         } else {
             if let Some(answered) = &mut frame.answered {
                 answered.wait();
             }
-            self.held.push_back(Held { receipt, frame, _request: request });
+            if self.held.is_empty() {
+                self.client.set_waiting(stamp);
+            }
+            self.held.push_back(Held { receipt, frame, stamp, _request: request });
         }
     }
 
@@ -157,7 +169,12 @@ impl Pipeline {
         }
         if released > 0 {
             self.held.drain(..released);
+            self.show_oldest();
         }
+    }
+
+    fn show_oldest(&self) {
+        self.client.set_waiting(self.held.front().map(|held| held.stamp).unwrap_or_default());
     }
 
     /// Waits until the first held reply may be written. Without any held reply, it waits for ever. If its writes fail,
@@ -168,6 +185,7 @@ impl Pipeline {
             if let Some(mut held) = self.held.pop_front() {
                 held.frame.trace.fail(|| refusal.error_text().unwrap_or_default());
             }
+            self.show_oldest();
             self.ready.add(&mut ReplyFrame::new(refusal)?);
         }
         self.release();

@@ -22,6 +22,7 @@ use super::view::Range;
 use super::writeback::PIECE_BYTES;
 use crate::support::receipt::StoreError;
 use crate::support::sorting::DynSort;
+use crate::support::telemetry::background;
 
 /// The number of new runs at which they are merged. Older tables are written again in the same merge. So with a larger
 /// number, merges write less, but a look-up reads the filter of each run.
@@ -96,6 +97,7 @@ impl Tables {
         self.set_block_size(self.sizing.block_bytes(&self.current()));
         let _owners = self.owners.know(self.tree());
         let (version, first_id) = (self.tree().current_version().id(), self.next_id());
+        let _job = background::begin("compaction");
         let merged = self.space().compacting(|| self.write_files(|| merge(&self.current())));
         self.control.syncs.set_paused(false);
         if let Err(error) = merged? {

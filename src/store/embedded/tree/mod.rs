@@ -13,6 +13,7 @@ mod damage;
 mod deletion;
 mod disk_waits;
 pub(crate) mod empty_ranges;
+pub(crate) mod extents;
 pub(crate) mod file_fault;
 pub(crate) mod garbage;
 pub(crate) mod ingest;

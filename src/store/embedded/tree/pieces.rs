@@ -90,6 +90,11 @@ pub(super) fn value_bytes(row: &[u8]) -> usize {
     Head::of(row).map_or(row.len(), |head| head.size_bytes)
 }
 
+/// The prefix of the pieces of all versions of a row.
+pub(super) fn owner_prefix(owner: &[u8]) -> Vec<u8> {
+    [&[MARK][..], &xxh3_64(owner).to_be_bytes()].concat()
+}
+
 pub(super) fn is_piece(key: &[u8]) -> bool {
     key.first() == Some(&MARK)
 }

@@ -3,10 +3,13 @@
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
+use ombak::grpc::generated::atomix::pb::map::GetRequest;
+use prost::Message;
 use serde_json::{Value as Json, json};
 
+use crate::commands::top::{matching, under_load};
 use crate::http::{ask, curl_trusting, exact_header, expect_status, start_with_https};
-use crate::support::{Server, ombak, text};
+use crate::support::{Server, ombak, text, wait_until};
 use crate::v1::{Client, Watcher, key};
 
 const PERMISSIONS: [&str; 8] = ["query", "index", "get_bucket", "get", "put", "delete", "list_keys", "list_buckets"];
@@ -57,7 +60,7 @@ fn operations(server: &Server) -> Vec<[String; 4]> {
             ]);
         }
     }
-    assert_eq!(operations.len(), 22);
+    assert_eq!(operations.len(), 23);
     operations
 }
 
@@ -107,6 +110,10 @@ fn every_route_needs_its_grant_and_no_other() {
         let is_open = name == "openapi";
         assert_eq!(status(""), if is_open { "200" } else { "401" }, "{name}");
         expect_status(if is_open { 200 } else { 426 }, &ask(&server, &format!("{method} {path}"), &[], body));
+        if name == "top" {
+            // It needs several permissions, and has its own test.
+            continue;
+        }
         let permission = permission_of(name);
         assert!(status(&format!("only-{}", permission.unwrap_or("delete"))).starts_with("20"), "{name}");
         if name == "write_many" {
@@ -151,6 +158,57 @@ fn every_route_needs_its_grant_and_no_other() {
     expect_status(403, &ask_as("only-delete", "DELETE", &key("maps", "k"), r#"{"require":[{"exists":true}]}"#));
     expect_status(404, &ask_as("only-get", "GET", &key("maps", "new"), ""));
     assert_eq!(exact_header(&ask_as("", "GET", "/v1/status", ""), "Www-Authenticate"), "Basic realm=\"Riak\"");
+    server.warnings();
+}
+
+#[test]
+fn top_needs_all_of_its_permissions_on_any_and_names_the_users() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut server = start_with_https(dir.path());
+    let needed = ["riak_kv.list_buckets", "riak_kv.list_keys", "riak_core.set_bucket_type"];
+    for (at, lacking) in needed.iter().enumerate() {
+        let others: Vec<_> = needed.iter().copied().filter(|other| other != lacking).collect();
+        security(&server, &format!("add-user but-{at}"));
+        security(&server, &format!("grant {},riak_kv.get on any to but-{at}", others.join(",")));
+        security(&server, &format!("grant {lacking} on default to but-{at}"));
+    }
+    security(&server, "add-user admin");
+    security(&server, &format!("grant {} on any to admin", needed.join(",")));
+    security(&server, "add-source all 127.0.0.1/32 trust");
+    let ask_as = |user: &str, path: &str| {
+        curl_trusting(dir.path(), &["-u", &format!("{user}:x"), &format!("https://{}{path}", server.https.unwrap())])
+    };
+    let sample = || serde_json::from_str::<Json>(ask_as("admin", "/v1/top").split_once("\r\n\r\n").unwrap().1).unwrap();
+    security(&server, "enable");
+    for at in 0..needed.len() {
+        expect_status(403, &ask_as(&format!("but-{at}"), "/v1/top"));
+    }
+    let atomix_get = GetRequest { header: crate::grpc_client::header("atomix"), key: "atomix".into() }.encode_to_vec();
+    let body = dir.path().join("request");
+    std::fs::write(&body, [&[0, 0, 0, 0, atomix_get.len() as u8], &atomix_get[..]].concat()).unwrap();
+    let body = format!("@{}", body.display());
+    let url = format!("https://{}/atomix.pb.map.MapService/Get", server.grpc.unwrap());
+    let load = || {
+        ask_as("but-0", "/buckets/b/keys/k");
+        let content_type = "Content-Type: application/grpc";
+        curl_trusting(dir.path(), &["--http2", "-u", "but-1:x", "-H", content_type, "--data-binary", &body, &url]);
+    };
+    let sample_with = |shows_atomix: fn(&Json) -> bool| {
+        wait_until("the sample has the keys and their users", || {
+            let sample = sample();
+            let has = |list: &str, fields: Json| !matching(&sample[list], &fields).is_empty();
+            let is_complete = has("clients", json!({ "user": "but-0", "door": "http" }))
+                && has("clients", json!({ "user": "but-1", "door": "grpc" }))
+                && has("busiest_keys", json!({ "key": "k" }));
+            if is_complete && shows_atomix(&sample) { Ok(sample) } else { Err(sample) }
+        })
+    };
+    under_load(load, || {
+        let hidden = sample_with(|sample| sample["notes"].to_string().contains("Atomix maps are hidden"));
+        assert!(!hidden.to_string().contains(r#""atomix":true"#), "{hidden}");
+        security(&server, "grant atomix.backup on any to admin");
+        sample_with(|sample| !matching(&sample["busiest_keys"], &json!({ "key": "atomix" })).is_empty());
+    });
     server.warnings();
 }
 

@@ -1,18 +1,11 @@
-// The first view: the server's checks, its rates and its latency.
+// The first view: the server's checks, its rates, its latency and its busiest keys and clients.
 
 import { chart } from "./chart.js";
 import { h, setText } from "./dom.js";
-import { changing, showInteger } from "./show.js";
+import { changing, duration, short, showInteger, size } from "./show.js";
 import { server } from "./status.js";
+import { topLists } from "./top.js";
 import { welcome } from "./welcome.js";
-
-const short = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 }).format;
-
-/** @param {number} seconds */
-function duration(seconds) {
-  if (seconds >= 1) return `${short(seconds)} s`;
-  return seconds >= 0.001 || seconds === 0 ? `${short(seconds * 1e3)} ms` : `${short(seconds * 1e6)} µs`;
-}
 
 /** @param {import("./status.js").Status["checks"]} checks */
 function checkItems(checks) {
@@ -28,13 +21,6 @@ function noticeItems(notices) {
   return notices.map(({ name, text, problem }) =>
     h("li", { class: problem === null ? "state good" : "state" }, h("b", {}, `${name}:`), ` ${text}${problem === null ? "" : `; ${problem}`}`),
   );
-}
-
-/** @param {number} bytes */
-function size(bytes) {
-  const units = ["bytes", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
-  const power = Math.floor(Math.log2(bytes || 1) / 10);
-  return `${Number((bytes / 1024 ** power).toFixed(1))} ${units[power]}`;
 }
 
 /** @param {import("./status.js").Status["resources"] | null} resources */
@@ -95,5 +81,6 @@ export function healthView(signal) {
     welcome(signal),
     resources,
     h("div", { class: "charts" }, ...charts.map(({ node }) => node)),
+    topLists(signal),
   ];
 }

@@ -126,3 +126,18 @@ export function changing(element, draw, flash = true) {
     shown = next;
   };
 }
+
+export const short = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 }).format;
+
+/** @param {number} seconds */
+export function duration(seconds) {
+  if (seconds >= 1) return `${short(seconds)} s`;
+  return seconds >= 0.001 || seconds === 0 ? `${short(seconds * 1e3)} ms` : `${short(seconds * 1e6)} µs`;
+}
+
+/** @param {number} bytes */
+export function size(bytes) {
+  const units = ["bytes", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
+  const power = Math.floor(Math.log2(bytes || 1) / 10);
+  return `${Number((bytes / 1024 ** power).toFixed(1))} ${units[power]}`;
+}

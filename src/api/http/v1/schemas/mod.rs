@@ -11,6 +11,7 @@ mod answers;
 mod forms;
 mod requests;
 mod search;
+mod top;
 mod values;
 
 use serde_json::Value as Json;
@@ -20,7 +21,7 @@ pub(super) use self::values::PLAIN;
 
 /// A batch may have `items_max` items.
 pub(super) fn schemas(items_max: usize) -> Json {
-    [values::schemas(), answers::schemas(), search::schemas(), requests::schemas(items_max)]
+    [values::schemas(), answers::schemas(), search::schemas(), top::schemas(), requests::schemas(items_max)]
         .into_iter()
         .flatten()
         .collect()

@@ -1,0 +1,109 @@
+//! Counts requests by bucket, key and client while `ombak top` takes a sample. Otherwise, a request only reads a flag.
+
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use super::sketch::Sketch;
+use super::snapshot::{bucket_text, name_text};
+use crate::support::telemetry::clients::Client;
+
+static IS_ON: AtomicBool = AtomicBool::new(false);
+/// Each server in this process takes at most one sample at a time.
+static SAMPLES: Mutex<Vec<(Arc<()>, Counts)>> = Mutex::new(Vec::new());
+
+/// A bucket or an Atomix map, or a key in one of them.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Target {
+    pub(super) bucket: String,
+    pub(super) key: Option<String>,
+    pub(super) is_atomix: bool,
+}
+
+/// The connections that `ombak top` shows in one line.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Origin {
+    pub(super) address: Option<IpAddr>,
+    pub(super) user: Option<String>,
+    pub(super) door: &'static str,
+}
+
+impl Origin {
+    pub(super) fn of(client: &Client, user: Option<&str>) -> Self {
+        let user = user.map(|user| name_text(user.as_bytes()));
+        Self { address: client.peer.map(|peer| peer.ip()), user, door: client.door }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Counts {
+    pub(super) buckets: Sketch<Target>,
+    pub(super) keys: Sketch<Target>,
+    pub(super) clients: Sketch<Origin>,
+}
+
+/// Requests are counted until this is dropped.
+pub(super) struct Counting(Arc<()>);
+
+impl Counting {
+    pub(super) fn start() -> Self {
+        let id = Arc::new(());
+        let mut samples = samples();
+        samples.push((id.clone(), Counts::default()));
+        IS_ON.store(true, Ordering::Relaxed);
+        Self(id)
+    }
+
+    pub(super) fn finish(self) -> Counts {
+        self.remove().unwrap_or_default()
+    }
+
+    fn remove(&self) -> Option<Counts> {
+        let mut samples = samples();
+        let at = samples.iter().position(|(id, _)| Arc::ptr_eq(id, &self.0))?;
+        IS_ON.store(samples.len() > 1, Ordering::Relaxed);
+        Some(samples.swap_remove(at).1)
+    }
+}
+
+impl Drop for Counting {
+    fn drop(&mut self) {
+        self.remove();
+    }
+}
+
+fn samples() -> MutexGuard<'static, Vec<(Arc<()>, Counts)>> {
+    SAMPLES.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Whether requests are being counted. Check this before you prepare the arguments of the functions below.
+#[inline]
+pub(crate) fn is_on() -> bool {
+    IS_ON.load(Ordering::Relaxed)
+}
+
+/// Counts a request for a bucket, or one item of a batch.
+pub(crate) fn count_bucket(bucket_type: &[u8], bucket: &[u8], key: Option<&[u8]>) {
+    count(bucket_type, bucket, key, false);
+}
+
+/// Counts a request for a key of an Atomix map.
+pub(crate) fn count_atomix(namespace: &[u8], name: &[u8], key: &[u8]) {
+    count(namespace, name, Some(key), true);
+}
+
+fn count(space: &[u8], name: &[u8], key: Option<&[u8]>, is_atomix: bool) {
+    let target = |key: Option<&[u8]>| Target { bucket: bucket_text(space, name), key: key.map(name_text), is_atomix };
+    for (_, counts) in samples().iter_mut() {
+        counts.buckets.count((space, name, is_atomix), || target(None));
+        if key.is_some() {
+            counts.keys.count((space, name, key, is_atomix), || target(key));
+        }
+    }
+}
+
+pub(in crate::support::telemetry) fn count_client(client: &Client, user: Option<&str>) {
+    for (_, counts) in samples().iter_mut() {
+        counts.clients.count((client.peer.map(|peer| peer.ip()), user, client.door), || Origin::of(client, user));
+    }
+}
