@@ -28,7 +28,7 @@ impl Table {
             std::array::from_fn(|at| lines.iter().map(|line| line[at].chars().count()).max().unwrap_or(0));
         let mut lines = lines.iter().map(|line| {
             let cells = line.iter().zip(widths).enumerate().map(|(at, (cell, width))| match at {
-                0 => format!("{cell:>9}"),
+                0 => format!("{cell:>10}"),
                 _ if at < numbers => format!("{cell:>width$}"),
                 _ if at + 1 < N => format!("{cell:width$}"),
                 _ => cell.clone(),
@@ -42,7 +42,7 @@ impl Table {
 pub(super) fn plain(snapshot: &Snapshot) -> String {
     let mut text = summary(snapshot).join("\n") + "\n";
     for Table { heading, rows } in tables(snapshot) {
-        let rows = if rows.is_empty() { format!("{:>9}", "none") } else { rows.join("\n") };
+        let rows = if rows.is_empty() { format!("{:>10}", "none") } else { rows.join("\n") };
         text += &format!("\n{heading}\n{rows}\n");
     }
     text
@@ -152,7 +152,7 @@ fn tables(snapshot: &Snapshot) -> Vec<Table> {
 
 fn largest_buckets(disk: &DiskUsage) -> Table {
     let rest = format!("other: {}, unflushed: {}", HumanBytes(disk.other_bytes), HumanBytes(disk.unflushed_bytes));
-    let rows = disk.buckets.iter().map(|size| [format!("{:.0}", HumanBytes(size.bytes)), size.bucket.clone()]);
+    let rows = disk.buckets.iter().map(|size| [HumanBytes(size.bytes).to_string(), size.bucket.clone()]);
     Table::new(["EST. SIZE", &format!("LARGEST BUCKET ({rest})")], 1, rows)
 }
 

@@ -25,6 +25,7 @@ use crate::support::telemetry::request::{RequestInfo, RequestLog, RequestTrace, 
 use crate::support::telemetry::requests::{Meter, Outcome};
 use crate::support::telemetry::task::caught;
 use crate::support::telemetry::top::busiest;
+use crate::support::telemetry::top::snapshot::bucket_text;
 use crate::support::telemetry::work::counted;
 
 /// Answers a request.
@@ -42,7 +43,8 @@ pub(super) async fn answer<A: Api>(
     let info = || info(server, &head, &label);
     let log = RequestLog { slow: server.options.slow_request, all: server.options.access_log };
     let trace = RequestTrace::begin(log, 0, info);
-    at_work.list(&label, trace.began());
+    let listed_bucket = label.named_bucket().filter(|_| label.key.is_none());
+    at_work.list(label.kind, trace.began(), listed_bucket.map(|name| bucket_text(&name.bucket_type, &name.bucket)));
     let (mut held, mut receipt) = (Held::new(&head, body), Receipt::default());
     let (answered, work) = {
         // The future is large. Pinning it here avoids a move.
@@ -105,11 +107,10 @@ pub(super) async fn answer<A: Api>(
     if let Some(reason) = reason {
         traced.fail(|| reason);
     }
-    let waiting = at_work.running.as_ref().filter(|_| !receipt.is_durable());
     if !receipt.is_durable() {
         answered.wait();
+        at_work.running.iter().for_each(|running| running.wait_for_durability(true));
     }
-    waiting.inspect(|running| running.wait_for_durability(true));
     if let Err(failure) = receipt.await {
         traced.fail(|| failure.to_string());
         response = A::Error::of_receipt(failure).response(false);
@@ -117,7 +118,7 @@ pub(super) async fn answer<A: Api>(
     let mut sequel = Sequel::default();
     if response.body().is_stream() {
         sequel = traced.sequel();
-        waiting.inspect(|running| running.wait_for_durability(false));
+        at_work.running.iter().for_each(|running| running.wait_for_durability(false));
     }
     drop((held.in_flight, answered, traced));
     if held.closes {

@@ -7,10 +7,9 @@ use std::time::Instant;
 use bytes::Bytes;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
-use super::api::Label;
 use super::spelling::Spellings;
 use crate::support::telemetry::clients::{Client, Running};
-use crate::support::telemetry::top::snapshot::bucket_text;
+use crate::support::telemetry::requests::RequestKind;
 
 /// The state of a connection's requests. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -90,10 +89,8 @@ pub(super) struct AtWork {
 
 impl AtWork {
     /// Lists the request in `ombak top` until its answer is complete.
-    pub(super) fn list(&mut self, label: &Label<'_>, began: Instant) {
-        let bucket = label.named_bucket().filter(|_| label.key.is_none());
-        let bucket = bucket.map(|name| bucket_text(&name.bucket_type, &name.bucket));
-        self.running = self.known.client.as_ref().map(|client| client.begin(label.kind, began, bucket));
+    pub(super) fn list(&mut self, kind: RequestKind, began: Instant, bucket: Option<String>) {
+        self.running = self.known.client.as_ref().map(|client| client.begin(kind, began, bucket));
     }
 
     /// Notes that the client has logged in, or does not need to.

@@ -1,4 +1,4 @@
-//! Estimates the disk space of the largest buckets, with a number of reads that does not grow with the data.
+//! Estimates the disk space of the largest buckets, with a bounded number of reads in each sorted run.
 //!
 //! Headers and index entries are sorted by bucket, so the tables' indexes give their size. The rows of a spread object
 //! are sorted by an id that only its header has. Their size is therefore extrapolated from a sample of each bucket's

@@ -138,7 +138,7 @@ impl Client {
     #[inline]
     pub(crate) fn count_request(&self) {
         if busiest::is_on() {
-            busiest::count_client(self, self.user().as_deref());
+            busiest::count_client(self.door, self.peer, self.user().as_deref());
         }
     }
 
@@ -188,7 +188,7 @@ impl Running {
     pub(crate) fn count(&self) {
         if busiest::is_on() {
             let user = self.client.state().request(self.id).and_then(|request| request.user.clone());
-            busiest::count_client(&self.client, user.or_else(|| self.client.user()).as_deref());
+            busiest::count_client(self.client.door, self.client.peer, user.or_else(|| self.client.user()).as_deref());
         }
     }
 

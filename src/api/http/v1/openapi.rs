@@ -74,7 +74,7 @@ fn describe(endpoint: &Endpoint) -> Json {
         Need::Login => "a login".to_owned(),
         Need::AnyWrite => "the permission riak_kv.put or riak_kv.delete for each write".to_owned(),
         Need::OnAny(permissions) => {
-            format!("the permissions {} on any", permissions.iter().map(|it| it.name()).collect::<Vec<_>>().join(", "))
+            format!("{} on any", permissions.iter().map(|it| it.name()).collect::<Vec<_>>().join(" and "))
         }
         Need::OnType(permission) | Need::OnBucket(permission) | Need::OnIndex(permission) => {
             format!("the permission {}", permission.name())

@@ -1,12 +1,11 @@
 //! Counts requests by bucket, key and client while `ombak top` takes a sample. Otherwise, a request only reads a flag.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::sketch::Sketch;
 use super::snapshot::{bucket_text, name_text};
-use crate::support::telemetry::clients::Client;
 
 static IS_ON: AtomicBool = AtomicBool::new(false);
 /// Each server in this process takes at most one sample at a time.
@@ -29,9 +28,9 @@ pub(super) struct Origin {
 }
 
 impl Origin {
-    pub(super) fn of(client: &Client, user: Option<&str>) -> Self {
+    pub(super) fn of(door: &'static str, peer: Option<SocketAddr>, user: Option<&str>) -> Self {
         let user = user.map(|user| name_text(user.as_bytes()));
-        Self { address: client.peer.map(|peer| peer.ip()), user, door: client.door }
+        Self { address: peer.map(|peer| peer.ip()), user, door }
     }
 }
 
@@ -102,8 +101,8 @@ fn count(space: &[u8], name: &[u8], key: Option<&[u8]>, is_atomix: bool) {
     }
 }
 
-pub(in crate::support::telemetry) fn count_client(client: &Client, user: Option<&str>) {
+pub(in crate::support::telemetry) fn count_client(door: &'static str, peer: Option<SocketAddr>, user: Option<&str>) {
     for (_, counts) in samples().iter_mut() {
-        counts.clients.count((client.peer.map(|peer| peer.ip()), user, client.door), || Origin::of(client, user));
+        counts.clients.count((peer.map(|peer| peer.ip()), user, door), || Origin::of(door, peer, user));
     }
 }

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use tokio::task::JoinError;
 use tokio::time::{Instant, timeout_at};
 
 use super::snapshot::DiskUsage;
@@ -32,7 +34,17 @@ pub(super) struct Estimates {
 }
 
 impl Estimates {
+    fn finish(&mut self, joined: Result<Finished, JoinError>) {
+        let failed = |_| Finished { usage: Err("internal error".to_owned()), began: Instant::now(), took: WAIT_MAX };
+        self.last = Some(joined.unwrap_or_else(failed));
+        self.running = None;
+    }
+
     pub(super) fn start_if_due(&mut self, estimate: &Estimate) {
+        // It may have finished long ago, after its viewer had left.
+        if let Some(joined) = self.running.as_mut().and_then(|(running, _)| running.now_or_never()) {
+            self.finish(joined);
+        }
         let is_due = self.last.as_ref().is_none_or(|last| last.began.elapsed() >= last.took * PAUSE_TIMES);
         if self.running.is_none()
             && is_due
@@ -44,15 +56,12 @@ impl Estimates {
         }
     }
 
-    /// The latest estimate, and a note if it is missing, old or incomplete.
+    /// The latest estimate, and a note if it is missing or old.
     pub(super) async fn latest(&mut self) -> (Option<DiskUsage>, Option<String>) {
         if let Some((running, began)) = &mut self.running
             && let Ok(joined) = timeout_at(*began + WAIT_MAX, running).await
         {
-            let began = *began;
-            let failed = |_| Finished { usage: Err("internal error".to_owned()), began, took: WAIT_MAX };
-            self.last = Some(joined.unwrap_or_else(failed));
-            self.running = None;
+            self.finish(joined);
         }
         match &self.last {
             Some(Finished { usage: Ok(usage), began, .. }) => {

@@ -110,7 +110,7 @@ impl Interval {
         }
         let mut total = 0;
         for client in clients::connected() {
-            groups.entry(Origin::of(&client, client.user().as_deref())).or_default().1 += 1;
+            groups.entry(Origin::of(client.door, client.peer, client.user().as_deref())).or_default().1 += 1;
             total += 1;
         }
         let mut groups: Vec<_> = groups.into_iter().collect();
