@@ -188,8 +188,10 @@ fn top_needs_all_of_its_permissions_on_any_and_names_the_users() {
     std::fs::write(&body, [&[0, 0, 0, 0, atomix_get.len() as u8], &atomix_get[..]].concat()).unwrap();
     let body = format!("@{}", body.display());
     let url = format!("https://{}/atomix.pb.map.MapService/Get", server.grpc.unwrap());
+    let ca_file = dir.path().join("server.pem");
     let load = || {
         ask_as("but-0", "/buckets/b/keys/k");
+        server.ombak(&["get", "b", "k", "--tls-ca", ca_file.to_str().unwrap(), "--user", "but-2"]);
         let content_type = "Content-Type: application/grpc";
         curl_trusting(dir.path(), &["--http2", "-u", "but-1:x", "-H", content_type, "--data-binary", &body, &url]);
     };
@@ -199,6 +201,7 @@ fn top_needs_all_of_its_permissions_on_any_and_names_the_users() {
             let has = |list: &str, fields: Json| !matching(&sample[list], &fields).is_empty();
             let is_complete = has("clients", json!({ "user": "but-0", "door": "http" }))
                 && has("clients", json!({ "user": "but-1", "door": "grpc" }))
+                && has("clients", json!({ "user": "but-2", "door": "pbc" }))
                 && has("busiest_keys", json!({ "key": "k" }));
             if is_complete && shows_atomix(&sample) { Ok(sample) } else { Err(sample) }
         })

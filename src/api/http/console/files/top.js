@@ -3,7 +3,7 @@
 import { get, hasCode } from "./api.js";
 import { fill, h, messageOf } from "./dom.js";
 import { sleep, whileVisible } from "./live.js";
-import { changing, duration, short, size } from "./show.js";
+import { changing, duration, short, showSummary, size } from "./show.js";
 
 /**
  * @typedef {{bucket: string, key?: string, atomix: boolean, per_second: number}} Busy
@@ -84,13 +84,13 @@ const LISTS = [
 
 /** @param {(typeof LISTS)[number]} list */
 function card({ title, columns, rows }) {
-  const content = h("div");
+  const content = h("div", { tabindex: 0 });
   const show = changing(
     content,
     (/** @type {string[][] | null} */ lines) => {
       if (!lines?.length) return [h("p", { class: "hint" }, lines ? "None" : "Unknown")];
       const head = h("tr", {}, ...columns.map((column) => h("th", { scope: "col" }, column)));
-      const body = lines.map((cells) => h("tr", {}, ...cells.map((cell) => h("td", {}, h("bdi", {}, cell)))));
+      const body = lines.map((cells) => h("tr", {}, ...cells.map((cell) => h("td", {}, cell && showSummary(cell)))));
       return [h("table", {}, h("thead", {}, head), h("tbody", {}, ...body))];
     },
     false,
