@@ -133,7 +133,7 @@ impl Interval {
         });
         let unready = self.gauges(&metrics::SEARCH_READY).filter(|is_ready| *is_ready == 0).count() as u64;
         let backlogs = BACKLOGS.iter().map(|(metric, name)| (*name, self.gauges(metric).sum()));
-        let backlogs = [("search indexes being built", unready)].into_iter().chain(backlogs);
+        let backlogs = [("search indexes building or failed", unready)].into_iter().chain(backlogs);
         let backlog = |(name, count): (&str, u64)| {
             (count > 0).then(|| BackgroundWork { name: name.to_owned(), seconds: None, count: Some(count) })
         };

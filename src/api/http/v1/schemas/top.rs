@@ -33,7 +33,7 @@ pub(super) fn schemas() -> Named {
         "time": text(), "sample_seconds": number(), "total": all(request_rate), "syncs": or_null(all(rate)),
         "connections": count(), "requests": list(all(named_rate)),
         "busiest_buckets": list(busy.clone()), "busiest_keys": list(busy),
-        "undercount_per_second": described("The rates of buckets, keys and clients may be this much too low.", number()),
+        "undercount_per_second": described("Bucket, key and client rates may be this much too low.", number()),
         "clients": list(all(client)), "running": list(all(running)), "disk": or_null(all(disk)),
         "background": list(all(background)), "notes": described("What this sample lacks.", list(text())),
     });
