@@ -68,7 +68,7 @@ impl MergeArgs {
         }
         if has_revivals {
             let advice = if self.dry_run { "to leave them out, add --skip-deleted" } else { "check their values" };
-            warn(&format!("the keys that are marked with `revive` bring back deleted data: {advice}"));
+            warn(format!("the keys that are marked with `revive` bring back deleted data: {advice}"));
         }
         if was_dismissed {
             warn("writes that were merged or dismissed earlier are left out: `ombak restore --history` can read them");

@@ -20,6 +20,7 @@ use crate::backup::archive::time::Moment;
 use crate::backup::dump::Backup;
 use crate::support::budget::{Allowance, MemoryBudget};
 use crate::support::spill::Spill;
+use crate::support::telemetry::background;
 use crate::support::wall_clock;
 
 /// The longest time between two comparisons.
@@ -206,6 +207,7 @@ impl Shipper {
         bases: &[Point],
         follows_gap: bool,
     ) -> Result<(), ArchiveError> {
+        let _job = background::begin("archive base backup");
         // These are left from failed attempts. If a locked bucket refuses to delete them, retention does so later.
         let last = bases.last().copied();
         let position = self.backlog.state().position;
