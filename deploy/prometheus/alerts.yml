@@ -16,6 +16,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is rejecting writes. If its disk is full, free some space."
 
+      - alert: OmbakStoreUnresponsive
+        expr: ombak_store_sync_age_seconds >= 20 or ombak_cassandra_lease_remaining_seconds == 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot complete writes, because its disk or Cassandra does not respond."
+
       - alert: OmbakStoreDamaged
         expr: ombak_store_damaged_files > 0
         labels: {severity: critical}
@@ -35,6 +41,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "On {{ $labels.instance }}, {{ $value | humanize }} writes are stalled on average."
+
+      - alert: OmbakConnectionLimit
+        # At the limit, only metrics_listen can be scraped, so this also fires shortly before. pbc and http share a limit.
+        expr: >-
+          max without (door) (ombak_connections_blocked) == 1
+          or sum without (door) (ombak_connections{door=~"pbc|http"}) > 0.9 * max without (door) (ombak_connections_max{door="pbc"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is at or near its connection limit. At the limit, `ombak status` names the clients."
 
       - alert: OmbakCertificateEnding
         expr: ombak_tls_certificate_expiration_timestamp_seconds - time() < 14 * 24 * 3600

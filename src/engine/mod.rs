@@ -168,11 +168,6 @@ impl Engine {
         self.inner.store.problem()
     }
 
-    /// Why writes are refused or stalled, if they are.
-    pub(crate) fn write_problem(&self) -> Option<String> {
-        self.failure().map(|failure| failure.to_string()).or_else(|| self.inner.store.write_budget()?.stall())
-    }
-
     /// How many writes were made durable since the store was opened.
     pub fn durable_counts(&self) -> DurableCounts {
         self.inner.store.durable_counts()

@@ -1,6 +1,7 @@
 //! Stores a plain value.
 
 use std::mem;
+use std::sync::LazyLock;
 
 use bytes::Bytes;
 
@@ -22,6 +23,7 @@ use crate::domain::selection::LiveCells;
 use crate::domain::{index, object_size};
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::operation::Operation;
+use crate::support::telemetry::rate_limit::RateLimit;
 use crate::support::telemetry::tally::{self, Event};
 
 /// The result of a valid put or delete. A retry with a used idempotency key counts as applied.
@@ -161,7 +163,9 @@ impl Engine {
         tally::note_object(true, siblings, size_bytes);
         let warnings = self.inner.options.object_warnings;
         if siblings > warnings.siblings_max || size_bytes > warnings.object_size_bytes_max {
+            static LIMIT: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);
             tally::note(Event::LargeObject, 1);
+            let Some(suppressed) = LIMIT.admit_subject(name) else { return };
             let key = String::from_utf8_lossy(&name.key);
             let bucket = String::from_utf8_lossy(&name.bucket.bucket);
             tracing::warn!(
@@ -170,6 +174,7 @@ impl Engine {
                 key = &*key,
                 siblings,
                 size_bytes,
+                suppressed,
                 "an object is large or has many siblings, which slows down reads"
             );
         }

@@ -463,7 +463,8 @@ fn a_server_that_stops_before_it_answers_is_named() {
     let (_dir, data, copy) = places();
     fs::create_dir(&data).unwrap();
     let socket = std::os::unix::net::UnixListener::bind(data.join("control.sock")).unwrap();
-    let server = thread::spawn(move || drop(socket.accept()));
+    // The first connection is the command's probe.
+    let server = thread::spawn(move || socket.incoming().take(2).for_each(drop));
     expect_refusal(command(&data, &copy).output().unwrap(), "the checkpoint has failed: the server has stopped");
     server.join().unwrap();
     assert!(!copy.exists());

@@ -26,11 +26,12 @@ pub const PATIENCE: Duration = Duration::from_secs(60);
 pub const GUESSED: &str = "the layout of a MapOp was guessed";
 pub const FEW_FILES: &str = "fewer connections are served";
 /// Warnings that fail no test.
-const IGNORED_WARNINGS: [&str; 3] = [
+const IGNORED_WARNINGS: [&str; 4] = [
     // Many tests remove fields without a context.
     GUESSED,
     // The machine may be busy.
     "a request was slow",
+    "a disk sync is slow",
     // A test cluster may have a single node.
     "ombak::store::cassandra::setup",
 ];
@@ -125,8 +126,9 @@ impl Server {
         server
     }
 
+    /// Runs a command of [`serve`] with another destination for its log.
     #[track_caller]
-    fn spawn(command: Command, data_dir: &Path, stderr: Stdio) -> Server {
+    pub fn spawn(command: Command, data_dir: &Path, stderr: Stdio) -> Server {
         let log = data_dir.with_extension("log");
         Server::try_spawn_telling(command, data_dir, &log, stderr).unwrap_or_else(|why| panic!("{why}"))
     }
@@ -260,10 +262,16 @@ impl Server {
         assert!(Command::new("kill").args(["-s", name, &pid]).status().unwrap().success());
     }
 
+    /// Everything that the server has logged so far.
+    pub fn log(&self) -> String {
+        wait_for_log(self.pid());
+        std::fs::read_to_string(&self.log).unwrap()
+    }
+
     /// Returns the warnings and errors in the server's log. From now on, they are allowed.
     pub fn warnings(&mut self) -> Vec<String> {
         self.warns = true;
-        let log = std::fs::read_to_string(&self.log).unwrap();
+        let log = self.log();
         let warnings = log.lines().filter(|line| line.contains(" WARN ") || line.contains(" ERROR "));
         let has_few_files = rlimit::Resource::NOFILE.get_hard().unwrap() < 16_384;
         let warnings = warnings.filter(|line| !(has_few_files && line.contains(FEW_FILES)));
@@ -272,8 +280,7 @@ impl Server {
 
     /// The lines of the log that have this text.
     pub fn logged(&self, text: &str) -> Vec<String> {
-        let log = std::fs::read_to_string(&self.log).unwrap();
-        log.lines().filter(|line| line.contains(text)).map(str::to_owned).collect()
+        self.log().lines().filter(|line| line.contains(text)).map(str::to_owned).collect()
     }
 
     /// Checks that the log has one warning, with this text.
@@ -289,6 +296,7 @@ impl Server {
 
     /// Kills the server, like `kill -9`.
     pub fn kill(&mut self) {
+        wait_for_log(self.pid());
         self.child.kill().unwrap();
         self.child.wait().unwrap();
     }
@@ -307,12 +315,26 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
+        if !std::thread::panicking() {
+            wait_for_log(self.pid());
+        }
         let _ = self.child.kill();
         let _ = self.child.wait();
         if !self.warns && !std::thread::panicking() {
             let warnings = self.warnings();
             assert!(warnings.is_empty(), "the server warned:\n{}", warnings.join("\n"));
         }
+    }
+}
+
+/// Waits until a server has written the lines that it has queued. Its log thread sleeps only when it has nothing to write,
+/// or cannot write. Only Linux shows the state of that thread.
+pub fn wait_for_log(pid: u32) {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    let state = |stat: &PathBuf| std::fs::read_to_string(stat).ok()?.split_once("(ombak-log) ")?.1.chars().next();
+    if let Some(stat) = threads.map(|thread| thread.path().join("stat")).find(|stat| state(stat).is_some()) {
+        // The thread is running, waiting for the disk, or held by strace.
+        wait_until("the log is written", || !matches!(state(&stat), Some('R' | 'D' | 't')));
     }
 }
 

@@ -10,11 +10,10 @@ use zeroize::Zeroizing;
 use super::CliError;
 use super::listeners::{Listener, connectable};
 use crate::admin::config::{Config, Effective, MapOpLayout, OFF, Settings, parse_duration};
+use crate::admin::control::TIMEOUT_DEFAULT;
 use crate::api::pbc::client::{Client, ClientError, Entry, Login, with_timeout};
 use crate::support::text_file;
 use crate::support::tls::{TlsClient, TlsClientFiles};
-
-const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
 
 /// The server that a command talks to.
 #[derive(Debug, Clone, Default, PartialEq, Args)]

@@ -17,7 +17,7 @@ use tokio_util::either::Either;
 use super::CliError;
 use super::advice::LOG_IN;
 use super::connection::Server;
-use crate::api::pbc::client::with_timeout;
+use crate::api::pbc::client::{Protocol, with_timeout};
 use crate::support::tls::Protocols;
 
 /// The pause before the next connection.
@@ -119,8 +119,16 @@ impl<'a> HttpClient<'a> {
         let request =
             request.body(body.unwrap_or_default().1.into()).map_err(|error| Break::Refused(error.to_string()))?;
         let timeout = self.server.timeout.saturating_add(wait);
-        in_time(timeout, self.sender.ready()).await?.map_err(lost)?;
-        in_time(timeout, self.sender.send_request(request)).await?.map_err(lost)
+        let response = match in_time(timeout, self.sender.ready()).await? {
+            Ok(()) => in_time(timeout, self.sender.send_request(request)).await?,
+            Err(error) => Err(error),
+        };
+        if response.is_err() {
+            let Server { address, entry, .. } = self.server;
+            let checked = Protocol::Http.check_port(address, entry.tls.clone()).await;
+            checked.map_err(|wrong| Break::Refused(format!("cannot connect to {address}: {wrong}")))?;
+        }
+        response.map_err(lost)
     }
 
     /// Unlike reading the properties of a type, this request is never denied. It omits types that the user cannot list.

@@ -11,7 +11,6 @@ use tokio::net::lookup_host;
 use super::{CliError, warn};
 use crate::admin::config::{ENV_PREFIX, Effective, OFF, Origin};
 use crate::admin::control::{self, ControlError, ControlReply, Request};
-use crate::api::pbc::client::with_timeout;
 
 /// A kind of listener that commands connect to.
 #[derive(Clone, Copy)]
@@ -69,8 +68,7 @@ impl Listener {
 /// Lists the listeners of the server on a data directory. Returns `None` if this user can see no server there.
 async fn running_listeners(data_dir: &Path, timeout: Duration) -> Result<Option<Vec<String>>, CliError> {
     use ErrorKind::{InvalidInput, NotADirectory, PermissionDenied};
-    let reply = with_timeout(Some(timeout), control::ask(data_dir, &Request::Status)).await;
-    match reply.map_err(|cause| ControlError::Io { data_dir: data_dir.to_owned(), cause })? {
+    match control::with_timeout(timeout, control::ask(data_dir, &Request::Status)).await {
         Ok(ControlReply::Status { doors, .. }) => Ok(Some(doors)),
         Ok(other) => Err(CliError::of_reply(other)),
         Err(ControlError::NoServer { .. }) => Ok(None),

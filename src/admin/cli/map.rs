@@ -24,9 +24,10 @@ use crate::admin::control::{
 };
 use crate::api::grpc::MapClient;
 use crate::api::json::value::bytes;
+use crate::api::pbc::client::Protocol;
 use crate::domain::atomix::{MapKey, Partition, Versioned};
 use crate::domain::printable;
-use crate::support::tls::TlsClientFiles;
+use crate::support::tls::{TlsClient, TlsClientFiles};
 
 /// How long `backup --once` tries to reach a standby after a failure.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -338,7 +339,11 @@ async fn backup(args: &BackupArgs, data_dir: &Path) -> Result<Outcome, CliError>
             }
             _ => replies.next().await,
         };
-        let mut progress = match reply? {
+        let reply = reply?;
+        if lost.is_none() && !matches!(&reply, ControlReply::MapBackup { progress } if progress.problem.is_none()) {
+            check_port(args).await.inspect_err(|_| bar.finish_and_clear())?;
+        }
+        let mut progress = match reply {
             ControlReply::MapBackup { progress } => progress,
             other => {
                 bar.finish_and_clear();
@@ -362,6 +367,14 @@ async fn backup(args: &BackupArgs, data_dir: &Path) -> Result<Outcome, CliError>
             return Ok(Outcome::done(format!("{} has everything: {acknowledged} entries were sent\n", args.to)));
         }
     }
+}
+
+/// Fails if `--to` names the port of another protocol, because retries would not help then.
+async fn check_port(args: &BackupArgs) -> Result<(), CliError> {
+    let address = args.to.split_once("://").map_or(&args.to[..], |(_, address)| address).trim_end_matches('/');
+    let tls = args.security.tls_files().and_then(|files| TlsClient::new(&files).ok());
+    let checked = Protocol::Grpc.check_port(address, tls).await;
+    checked.map_err(|wrong| CliError::failed(format!("cannot copy to {}: {wrong}", args.to)))
 }
 
 fn style() -> ProgressStyle {

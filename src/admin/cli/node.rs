@@ -51,8 +51,7 @@ pub struct WaitArgs {
 
 impl TimeoutArgs {
     pub(super) async fn bound<T>(&self, work: impl Future<Output = Result<T, CliError>>) -> Result<T, CliError> {
-        let late = |_| CliError::failed(format!("the server did not respond within {:?}", self.timeout));
-        timeout(self.timeout, work).await.map_err(late)?
+        control::with_timeout(self.timeout, work).await
     }
 }
 
@@ -66,7 +65,7 @@ async fn probe(server: &ServerArgs, effective: &Effective) -> Result<Option<Node
 }
 
 pub(crate) async fn ping(args: &PingArgs, effective: &Effective) -> Result<Outcome, CliError> {
-    let state = TimeoutArgs { timeout: args.server.timeout() }.bound(probe(&args.server, effective)).await?;
+    let state = control::with_timeout(args.server.timeout(), probe(&args.server, effective)).await?;
     // Scripts wait for `pong` before they connect.
     if let Some(NodeState { is_starting: true, problem: Some(activity), .. }) = state {
         return Err(CliError::failed(format!("the server is still starting ({activity})")));

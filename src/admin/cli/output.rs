@@ -8,6 +8,7 @@ use serde_json::Value as Json;
 use super::CliError;
 use crate::api::json::value::bytes;
 use crate::domain::printable;
+use crate::support::telemetry::log_queue::{self, Stream};
 
 /// The text in one line, with escapes for control characters and for bytes that are not UTF-8. JSON keeps its meaning.
 pub fn escaped(text: &[u8]) -> String {
@@ -24,7 +25,7 @@ pub fn print(text: &str) -> Result<(), CliError> {
 
 /// Prints a warning or an error, with escapes for control characters. If nobody reads it, it is dropped.
 pub fn warn(message: impl Display) {
-    let _ = writeln!(io::stderr(), "ombak: {}", printable::lines(message.to_string()));
+    log_queue::write(Stream::Stderr, format!("ombak: {}\n", printable::lines(message.to_string())).as_bytes());
 }
 
 /// Writes bytes as they are. Returns whether the output still has a reader.

@@ -296,6 +296,6 @@ fn server_status(admin: &Admin) -> ControlReply {
         syncs,
         measures: measures.filter_map(in_words).collect(),
         metrics: exposition::json(&admin.report.measures()),
-        failure: admin.engine.write_problem(),
+        failure: admin.engine.problem(),
     }
 }

@@ -41,9 +41,10 @@ pub(super) async fn while_there<T>(reader: &mut BufReader<OwnedReadHalf>, work: 
         }
     };
     tokio::select! {
+        // The work must not begin if the client has already given up, for example while the server was paused.
         biased;
-        done = work => Some(done),
         () = closed => None,
+        done = work => Some(done),
     }
 }
 

@@ -41,7 +41,7 @@ pub use self::admin::{Admin, MapAdmin, StandbyFeeder};
 pub(crate) use self::bucket_types::{creation_refusal, declared_type, unknown_properties};
 pub(crate) use self::checkpoint::{PinReply, pin_tables};
 pub use self::client::Replies;
-pub(crate) use self::client::{ask, decode_result, explain_unsupported, send};
+pub(crate) use self::client::{TIMEOUT_DEFAULT, ask, decode_result, explain_unsupported, send, with_timeout};
 pub(crate) use self::compact::CompactReply;
 pub(crate) use self::dump_stream::RemoteBackup;
 pub use self::error::ControlError;

@@ -103,3 +103,24 @@ requests! {
     "import_riak": ImportRiak { plan: Box<Plan> },
     "monitor": Monitor { filter: RequestFilter },
 }
+
+impl Request {
+    /// Whether a healthy server may need any amount of time for the first reply.
+    pub(super) fn starts_long_job(&self) -> bool {
+        matches!(
+            self,
+            Self::Promote { .. }
+                | Self::PromoteLossless
+                | Self::GroupRecover { .. }
+                | Self::MapBackup { .. }
+                | Self::Compact
+                | Self::Merge { .. }
+                | Self::MergeWith { .. }
+                | Self::Backup { .. }
+                | Self::PinTables
+                | Self::Export { .. }
+                | Self::ExportWith { .. }
+                | Self::ImportRiak { .. }
+        )
+    }
+}

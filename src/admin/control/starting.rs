@@ -15,6 +15,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::time::{sleep, timeout};
 
 use super::answer::{Answer, stop};
+use super::connection::while_there;
 use super::error::ControlError;
 use super::message::{CallReply, ControlReply, NodeState, decode, encode};
 use super::request::Request;
@@ -105,7 +106,8 @@ impl StartingServer<'_> {
             return Ok(());
         }
         let (reader, mut writer) = stream.into_split();
-        let request = match read_request(&mut BufReader::new(reader), 0).await? {
+        let mut reader = BufReader::new(reader);
+        let request = match read_request(&mut reader, 0).await? {
             Line::Closed => return Ok(()),
             Line::Whole(line) => decode(&line).ok(),
             Line::TooLong | Line::ValueTooLong => None,
@@ -124,7 +126,8 @@ impl StartingServer<'_> {
             }
             Some(Request::Stop) => {
                 // The signal cancels this future, so there must be no await between the signal and the reply.
-                writer.writable().await?;
+                let Some(writable) = while_there(&mut reader, writer.writable()).await else { return Ok(()) };
+                writable?;
                 let Answer::Replies(refusals) = stop(&self.health, self.is_embedded) else {
                     writer.try_write(&[&encode(&CallReply::Done { result: () })?[..], b"\n"].concat())?;
                     // The command waits until the end of the process closes the connection.

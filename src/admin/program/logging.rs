@@ -1,13 +1,19 @@
 //! Writes the log, and sets up the export of spans.
 
+use std::backtrace::{Backtrace, BacktraceStatus};
+use std::collections::HashMap;
 use std::error::Error;
 use std::io::{self, IsTerminal, Write};
-use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::panic::PanicHookInfo;
+use std::sync::{LazyLock, Mutex, PoisonError};
+use std::time::Instant;
 
 use crate::admin::cli::escaped;
 use crate::admin::config::{Config, LogFormat};
-use tracing::Metadata;
+use crate::support::telemetry::log_queue::{self, Stream};
+use crate::support::telemetry::rate_limit::{LINES_MAX, WINDOW};
+use tracing::callsite::Identifier;
+use tracing::{Level, Metadata};
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::fmt::writer::MakeWriterExt;
@@ -21,17 +27,17 @@ type Listener = Box<dyn Layer<Registry> + Send + Sync>;
 /// Lines go to standard error, because standard output is for the results of commands.
 pub(super) fn set_up(config: &Config) -> Result<Traces, Box<dyn Error>> {
     let filter = EnvFilter::try_new(&config.log).map_err(|error| format!("invalid log filter: {error}"))?;
-    let lines = tracing_subscriber::fmt::layer().with_writer((|| Lossy(io::stderr())).with_filter(is_written));
-    // By default, the library reports its own errors on standard error. If nobody reads that, it panics.
+    log_queue::start().map_err(|error| format!("cannot start the log's thread: {error}"))?;
+    std::panic::set_hook(Box::new(log_panic));
+    let format = config.log_format;
+    let lines = tracing_subscriber::fmt::layer().with_writer((move || Queued(format)).with_filter(is_written));
+    // By default, the library reports its own errors directly on standard error, which may block or panic.
     let lines = lines.log_internal_errors(false);
     let lines: Listener = match config.log_format {
         LogFormat::Text => {
             lines.fmt_fields(EscapedFields).with_ansi(io::stderr().is_terminal()).with_filter(filter).boxed()
         }
-        LogFormat::Json => {
-            let writer = (|| EscapedJson(Lossy(io::stderr()))).with_filter(is_written);
-            lines.json().with_writer(writer).with_filter(filter).boxed()
-        }
+        LogFormat::Json => lines.json().with_filter(filter).boxed(),
     };
     let mut listeners = vec![lines];
     let traces = Traces::begin(config, &mut listeners)?;
@@ -39,23 +45,45 @@ pub(super) fn set_up(config: &Config) -> Result<Traces, Box<dyn Error>> {
     Ok(traces)
 }
 
-/// Whether an event gets its line. Cassandra adds warnings to its answers, and one read of a set with many deletions can
-/// cause hundreds. So only one of them is written in a minute. The library for S3 tells of each retry, but an archive
-/// logs its failures itself.
+/// Replaces the default hook, which blocks if standard error does.
+fn log_panic(panic: &PanicHookInfo<'_>) {
+    let thread = std::thread::current();
+    let place = panic.location().map(ToString::to_string).unwrap_or_default();
+    let message = escaped(panic.payload_as_str().unwrap_or_default().as_bytes());
+    let mut text = format!("thread '{}' panicked at {place}: {message}\n", thread.name().unwrap_or_default());
+    let backtrace = Backtrace::capture();
+    if backtrace.status() == BacktraceStatus::Captured {
+        text += &backtrace.to_string();
+    }
+    log_queue::write(Stream::Stderr, text.as_bytes());
+    // The panic may end the process.
+    log_queue::flush();
+}
+
+/// Whether an event is logged. Each statement may log only a limited number of warnings or errors per minute.
 fn is_written(event: &Metadata<'_>) -> bool {
-    static LAST: Mutex<Option<Instant>> = Mutex::new(None);
-    if event.target().starts_with("object_store") && *event.level() == tracing::Level::INFO {
-        return false;
+    static WINDOWS: LazyLock<Mutex<HashMap<Identifier, (Instant, u32)>>> = LazyLock::new(Mutex::default);
+    // Cassandra adds warnings to its responses, and one read of a set with many deletions can cause hundreds.
+    let is_from_cassandra = event.target().starts_with("scylla") && event.fields().field("warning").is_some();
+    let lines_max = match *event.level() {
+        _ if is_from_cassandra => 1,
+        Level::WARN | Level::ERROR => LINES_MAX,
+        // The S3 library reports each retry, but an archive logs its failures itself.
+        Level::INFO => return !event.target().starts_with("object_store"),
+        _ => return true,
+    };
+    let now = Instant::now();
+    let mut windows = WINDOWS.lock().unwrap_or_else(PoisonError::into_inner);
+    let (began, lines) = windows.entry(event.callsite()).or_insert((now, 0));
+    if now.saturating_duration_since(*began) >= WINDOW {
+        *began = now;
+        *lines = 0;
     }
-    if !event.target().starts_with("scylla") || event.fields().field("warning").is_none() {
-        return true;
+    *lines = lines.saturating_add(1);
+    if *lines > lines_max {
+        log_queue::note_repeated();
     }
-    let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
-    let is_due = last.is_none_or(|last| last.elapsed() >= Duration::from_secs(60));
-    if is_due {
-        *last = Some(Instant::now());
-    }
-    is_due
+    *lines <= lines_max
 }
 
 /// The export of spans. There is none unless `otlp_endpoint` is set.
@@ -112,70 +140,49 @@ impl<'w> FormatFields<'w> for EscapedFields {
     }
 }
 
-/// Escapes the control characters that JSON allows in strings. Each write is a whole event.
-struct EscapedJson<W>(W);
+/// Passes events to the log queue. Each write is a whole event.
+struct Queued(LogFormat);
 
-impl<W: Write> Write for EscapedJson<W> {
+impl Write for Queued {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
-        self.0.write_all((escaped(event.trim_ascii_end()) + "\n").as_bytes()).map(|()| event.len())
+        match self.0 {
+            LogFormat::Text => log_queue::write(Stream::Stderr, event),
+            // JSON allows some control characters in strings.
+            LogFormat::Json => log_queue::write(Stream::Stderr, (escaped(event.trim_ascii_end()) + "\n").as_bytes()),
+        }
+        Ok(event.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.0.flush()
-    }
-}
-
-/// A writer that ignores all errors. If the reader of the output ends, as `tee` does on a full disk, the server must go
-/// on.
-struct Lossy<W>(W);
-
-impl<W: Write> Write for Lossy<W> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.write_all(bytes).map(|()| bytes.len())
-    }
-
-    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
-        let _ = self.0.write_all(bytes);
-        Ok(())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        let _ = self.0.flush();
         Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::process::Command;
+
     use super::*;
 
-    /// Accepts a number of bytes, and then no more.
-    struct Filling(Vec<u8>, usize);
-
-    impl Write for Filling {
-        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            let room = self.1 - self.0.len();
-            if room == 0 {
-                return Err(io::ErrorKind::BrokenPipe.into());
-            }
-            let taken = &bytes[..room.min(bytes.len())];
-            self.0.extend_from_slice(taken);
-            Ok(taken.len())
-        }
-
-        fn flush(&mut self) -> io::Result<()> {
-            Err(io::ErrorKind::BrokenPipe.into())
-        }
-    }
-
+    /// The log is global, so this test starts itself again as a child process.
     #[test]
-    fn what_cannot_be_written_is_dropped() {
-        let mut lines = Lossy(Filling(Vec::new(), 6));
-        for line in ["one\n", "two\n", "three\n"] {
-            assert_eq!(lines.write(line.as_bytes()).unwrap(), line.len());
-            lines.write_all(line.as_bytes()).unwrap();
-            lines.flush().unwrap();
+    fn repeated_warnings_are_limited_and_the_last_lines_survive_a_panic() {
+        const CHILD: &str = "LOGGING_TEST_CHILD";
+        if std::env::var_os(CHILD).is_some() {
+            set_up(&Config::default()).unwrap();
+            for _ in 0..3000 {
+                tracing::warn!("a frequent warning");
+                tracing::info!("an ordinary line");
+            }
+            tracing::warn!("a rare warning");
+            drop(std::panic::catch_unwind(|| panic!("first\nsecond")));
+            // Like an abort, this ends the process without waiting for the queue.
+            std::process::exit(0);
         }
-        assert_eq!(lines.0.0, b"one\non");
+        let mut child = Command::new(std::env::current_exe().unwrap());
+        child.args(["--exact", std::thread::current().name().unwrap()]).env(CHILD, "1");
+        let log = String::from_utf8(child.output().unwrap().stderr).unwrap();
+        let counts = ["a frequent warning", "an ordinary line", "a rare warning", "first\\nsecond"];
+        assert_eq!(counts.map(|text| log.matches(text).count()), [LINES_MAX as usize, 3000, 1, 1]);
     }
 }

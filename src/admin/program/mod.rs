@@ -14,6 +14,7 @@ use clap::FromArgMatches;
 
 use self::command::Arguments;
 use crate::admin::cli::{self, CliError};
+use crate::support::telemetry::log_queue;
 
 pub use self::command::definition;
 
@@ -22,11 +23,13 @@ pub fn run(before_serving: fn(u64)) -> ExitCode {
     if let Some(code) = crate::mapreduce::host_javascript_workers() {
         return code;
     }
-    ExitCode::from(exit_code(before_serving).unwrap_or_else(|error| {
+    let code = exit_code(before_serving).unwrap_or_else(|error| {
         let causes: Vec<_> = successors(Some(&*error), |&error| error.source()).map(ToString::to_string).collect();
         cli::warn(causes.join(": "));
         error.downcast_ref().map_or(1, CliError::exit_code)
-    }))
+    });
+    log_queue::flush();
+    ExitCode::from(code)
 }
 
 fn exit_code(before_serving: fn(u64)) -> Result<u8, Box<dyn Error>> {

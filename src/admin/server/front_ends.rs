@@ -1,7 +1,6 @@
 //! The front ends of the server, on sockets that are bound already.
 
 use std::fmt;
-use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -31,6 +30,7 @@ use crate::group::Group;
 use crate::search::Search;
 use crate::support::door::{Accepting, BoundSocket, Budget, Listener};
 use crate::support::telemetry::health::Health;
+use crate::support::telemetry::log_queue::{self, Stream};
 use crate::support::telemetry::report::Report;
 use crate::support::telemetry::tally;
 use crate::support::telemetry::task::Tasks;
@@ -265,6 +265,5 @@ fn listen(socket: BoundSocket) -> Result<Listener, ServerError> {
 
 /// Prints a line to standard output. If nobody reads it, the server still runs.
 fn print(line: fmt::Arguments) {
-    let mut stdout = io::stdout().lock();
-    let _ = writeln!(stdout, "{line}").and_then(|()| stdout.flush());
+    log_queue::write(Stream::Stdout, format!("{line}\n").as_bytes());
 }

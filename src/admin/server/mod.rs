@@ -7,6 +7,7 @@ pub(crate) mod cassandra;
 mod clock_file;
 mod declared_types;
 mod descriptors;
+mod disk_reader;
 mod error;
 mod front_ends;
 mod group;

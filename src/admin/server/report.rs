@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::descriptors::ConnectionLimits;
+use super::disk_reader::DiskReader;
 use super::standbys::Feeds;
 use crate::admin::config::Config;
 use crate::backup::archive::Roles;
@@ -11,7 +12,7 @@ use crate::engine::Engine;
 use crate::engine::atomix::Maps;
 use crate::group::Group;
 use crate::search::Search;
-use crate::support::door::{Budget, Door};
+use crate::support::door::{Budget, Door, connection_limit};
 use crate::support::receipt::Cause;
 use crate::support::telemetry::health::{Health, Look, Notice};
 use crate::support::telemetry::measure::Measure;
@@ -51,10 +52,13 @@ impl Parts {
         let (group, archive, search) = (self.group.clone(), self.archive.clone(), self.search.clone());
         let health = Health::noting(checks, Box::new(move || group.as_ref().map(|group| group.status().summary())));
         let engine = self.engine.clone();
+        // The archive's backlog is locked while it is being written.
+        let archive_notices = DiskReader::new(move || archive.notices());
         health.notice_with(move || {
-            archive
-                .notices()
+            archive_notices
+                .get()
                 .into_iter()
+                .chain(connection_limit::notices())
                 .chain(datacenter_notices(&engine))
                 .chain(wall_clock::notice())
                 .chain(engine.expiry_notice())
@@ -65,12 +69,21 @@ impl Parts {
         health.set_write_check(move || {
             archive.is_current_primary() && group.as_ref().is_none_or(|group| group.status().role == "primary")
         });
+        let archive = self.archive.clone();
+        health.set_staleness_check(Box::new(move || archive.staleness()));
+        let archive = self.archive.clone();
         let data_dir = config.data_dir.clone();
+        let disk_measures = DiskReader::new(move || {
+            let mut measures = archive.measures();
+            measures.extend(disk(&data_dir).into_iter().flatten());
+            measures.extend(last_backup_seconds(&data_dir).map(|at| Measure::new(&metrics::LAST_BACKUP, at)));
+            measures
+        });
         let connections_max = [(Door::Pbc, limits.riak), (Door::Http, limits.riak), (Door::Grpc, limits.grpc)];
         Report::new(health, move || {
             let mut measures = self.measures();
-            measures.extend(disk(&data_dir).into_iter().flatten());
-            measures.extend(last_backup_seconds(&data_dir).map(|at| Measure::new(&metrics::LAST_BACKUP, at)));
+            measures.extend(disk_measures.get());
+            measures.extend(connection_limit::measures());
             let of_door = |(door, max): (Door, usize)| Measure::labelled(&metrics::CONNECTIONS_MAX, door.name(), max);
             measures.extend(connections_max.map(of_door));
             measures
@@ -86,7 +99,6 @@ impl Parts {
         measures.push(wall_clock::measure());
         measures.extend(self.budget.measures());
         measures.extend(self.feeds.measures());
-        measures.extend(self.archive.measures());
         measures.extend(self.search.iter().flat_map(Search::measures));
         measures.extend(self.group.iter().flat_map(|group| group.status().measures()));
         let expires_at = self.tls.as_ref().and_then(TlsServer::expires_at);

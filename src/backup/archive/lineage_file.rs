@@ -11,6 +11,7 @@ use super::lineage::Lineage;
 use super::record::Reason;
 use super::time::Moment;
 use crate::store::embedded::offline::{LINEAGE_FILE, REPAIRED_FILE};
+use crate::support::telemetry::task::blocking;
 
 /// The previous version of the file. Overwriting it needs no free space.
 const SPARE: &str = "HISTORY.new";
@@ -20,14 +21,17 @@ const PADDING_BYTES: usize = 4096;
 
 pub(crate) struct LineageFile {
     dir: PathBuf,
+    /// Never held while waiting for the disk, because health checks read it.
     lineage: Mutex<Option<Lineage>>,
+    /// Keeps the saved versions in order.
+    saving: Mutex<()>,
 }
 
 impl LineageFile {
     /// Reads the file in the backlog's directory, and begins a new run. Call this before the store's first write.
     /// A copied or repaired directory continues in `new_history`.
     pub(crate) fn open(dir: &Path, actor: u64, position: u64, is_archived: bool, new_history: u64) -> Self {
-        let file = Self { dir: dir.to_owned(), lineage: Mutex::new(read(dir)) };
+        let file = Self { dir: dir.to_owned(), lineage: Mutex::new(read(dir)), saving: Mutex::default() };
         let repaired = dir.join(REPAIRED_FILE);
         if let Some(lineage) = &mut *file.lock() {
             if repaired.exists() {
@@ -44,7 +48,7 @@ impl LineageFile {
 
     /// For a store that has no archive.
     pub(crate) fn absent(dir: &Path) -> Self {
-        Self { dir: dir.to_owned(), lineage: Mutex::default() }
+        Self { dir: dir.to_owned(), lineage: Mutex::default(), saving: Mutex::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Lineage>> {
@@ -71,12 +75,14 @@ impl LineageFile {
 
     /// The change takes effect in this process even if it cannot be saved.
     pub(super) fn update(&self, change: impl FnOnce(&mut Option<Lineage>)) -> Result<(), ArchiveError> {
-        let mut lineage = self.lock();
-        change(&mut lineage);
-        match &*lineage {
-            Some(lineage) => write(&self.dir, lineage),
-            None => remove(&self.dir.join(LINEAGE_FILE)).map_err(ArchiveError::Backlog),
-        }
+        blocking(|| {
+            let _saving = self.saving.lock().unwrap_or_else(PoisonError::into_inner);
+            change(&mut self.lock());
+            match self.get() {
+                Some(lineage) => write(&self.dir, &lineage),
+                None => remove(&self.dir.join(LINEAGE_FILE)).map_err(ArchiveError::Backlog),
+            }
+        })
     }
 }
 

@@ -88,6 +88,8 @@ pub(crate) enum Obstacle {
          writes that `ombak status` reports on the new primary, and only then empty this server's data directory"
     )]
     HasStrandedWrites,
+    #[error("this standby cannot read the archive, so the state of its primary is unknown: {0}")]
+    UnreadableArchive(String),
     /// The archive or the store has failed, or the log has a gap.
     #[error("{0}")]
     Failure(String),

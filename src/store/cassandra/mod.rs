@@ -123,6 +123,7 @@ use crate::store::{
     Store, StoreBase, StoreFuture,
 };
 use crate::support::receipt::{Cause, Receipt, StoreError};
+use crate::support::telemetry::health::RESUMES_BY_ITSELF;
 use crate::support::telemetry::measure::{DurableCounts, Measure};
 use crate::support::telemetry::task;
 use crate::support::telemetry::work::in_remote_store;
@@ -535,11 +536,15 @@ impl StoreBase for CassandraStore {
     }
 
     fn problem(&self) -> Option<String> {
-        if !self.reader.leases.has_right_time() {
-            return Some("the server's clock differs too much from the cluster's clocks".to_owned());
-        }
-        let has_lease = !self.reader.leases.left().is_zero();
-        (!has_lease).then(|| "the server's lease has expired and cannot be renewed".to_owned())
+        // A renewal is a write to the cluster, so an expired lease also reveals a cluster that hangs.
+        let cause = if !self.reader.leases.has_right_time() {
+            "the server's clock differs too much from the cluster's clocks; after they are corrected"
+        } else if self.reader.leases.left().is_zero() {
+            "the server's lease has expired and cannot be renewed; when the cluster responds"
+        } else {
+            return None;
+        };
+        Some(format!("{cause}, the server {RESUMES_BY_ITSELF}"))
     }
 
     fn durable_counts(&self) -> DurableCounts {

@@ -64,10 +64,15 @@ impl<'a> Committer<'a> {
     /// Runs until the store closes or a write fails, and returns the log.
     pub(super) fn run(mut self) -> Log {
         let mut frame = FrameBuilder::new(self.commits.frame_limits);
+        let timer = &self.commits.sync_timer;
+        let _watching = timer.watch().inspect_err(|error| tracing::warn!(%error, "slow disk syncs will not be logged"));
         loop {
-            let done = match self.next_task(&mut frame) {
-                Task::Append(first) => self.append(&mut frame, first),
-                Task::Sync => self.sync(Instant::now()),
+            let task = self.next_task(&mut frame);
+            let began = Instant::now();
+            timer.start(began);
+            let done = match task {
+                Task::Append(first) => self.append(&mut frame, first, began),
+                Task::Sync => self.sync(began),
                 Task::Seal => self.seal(),
                 Task::WaitForRoom => self.wait_for_room(),
                 Task::End => break,
@@ -76,7 +81,9 @@ impl<'a> Committer<'a> {
                 self.commits.fail(&error);
                 break;
             }
+            timer.stop();
         }
+        timer.stop();
         self.commits.note_drained();
         self.log
     }
@@ -105,11 +112,14 @@ impl<'a> Committer<'a> {
     fn with_room<T>(&mut self, mut write: impl FnMut(&mut Log) -> io::Result<T>) -> Result<T, StoreError> {
         let commits = self.commits;
         commits.with_room(Work::Log, || {
+            commits.sync_timer.start(Instant::now());
             // Writes that were answered must not wait for room before they are synced.
             if self.unsynced_since.is_some() {
                 self.sync(Instant::now())?;
             }
-            self.log.release(commits.flushed.reached()).and_then(|()| write(&mut self.log)).map_err(log_error)
+            let written = self.log.release(commits.flushed.reached()).and_then(|()| write(&mut self.log));
+            // The wait for free space is not a stalled sync.
+            written.inspect_err(|_| commits.sync_timer.stop()).map_err(log_error)
         })
     }
 
@@ -122,8 +132,7 @@ impl<'a> Committer<'a> {
     }
 
     /// Appends a frame, and notifies everybody who waits for its entries.
-    fn append(&mut self, frame: &mut FrameBuilder, first: LogPosition) -> Result<(), StoreError> {
-        let began = Instant::now();
+    fn append(&mut self, frame: &mut FrameBuilder, first: LogPosition, began: Instant) -> Result<(), StoreError> {
         let taken_bytes = self.write(|log| log.append(frame, first))?;
         self.appended = LogPosition(first.0 + u64::from(frame.count()) - 1);
         match self.durability {

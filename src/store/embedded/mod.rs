@@ -46,6 +46,7 @@ mod merge_signal;
 mod merger;
 mod prepare;
 mod reclaim;
+mod sync_timer;
 mod threads;
 mod throttle;
 

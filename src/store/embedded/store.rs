@@ -381,6 +381,11 @@ impl StoreBase for EmbeddedStore {
         self.commits.failure()
     }
 
+    fn problem(&self) -> Option<String> {
+        let failure = self.failure().map(|failure| failure.to_string());
+        failure.or_else(|| self.commits.sync_timer.stall()).or_else(|| self.commits.budget.stall())
+    }
+
     fn durable_counts(&self) -> DurableCounts {
         self.commits.durable_counts()
     }

@@ -4,11 +4,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::caller::{Caller, Door};
+use super::connection_limit::{self, Slot};
 use crate::support::telemetry::task::Tasks;
 use crate::support::telemetry::traffic::{self, OpenConnection};
 
@@ -54,7 +55,7 @@ pub struct Accepted<S> {
 /// The permit of a connection. The connection counts as open until the permit is dropped.
 #[derive(Debug)]
 pub struct ConnectionPermit {
-    _permit: OwnedSemaphorePermit,
+    _slot: Slot,
     _open: OpenConnection,
 }
 
@@ -81,9 +82,9 @@ pub async fn accept<L: Accept, F>(
                 pause = PAUSE_MIN;
                 // The permit is taken after the connection. Otherwise an idle listener would hold a permit that another
                 // one needs.
-                let permit = permits.clone().acquire_owned();
-                let Some(Ok(permit)) = stopping.run_until_cancelled(permit).await else { break };
-                let permit = ConnectionPermit { _permit: permit, _open: traffic::open(caller.door as usize) };
+                let slot = connection_limit::acquire(&permits, caller);
+                let Some(Some(slot)) = stopping.run_until_cancelled(slot).await else { break };
+                let permit = ConnectionPermit { _slot: slot, _open: traffic::open(caller.door as usize) };
                 connections.spawn("a connection", serve(Accepted { stream, caller, permit }));
             }
             Err(error) => {

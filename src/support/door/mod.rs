@@ -7,6 +7,7 @@ mod accept;
 mod budget;
 mod caller;
 mod clients;
+pub(crate) mod connection_limit;
 mod listener;
 mod proxy_protocol;
 mod stream;

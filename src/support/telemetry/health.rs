@@ -25,6 +25,7 @@ struct Inner {
     note: Look,
     notices: OnceLock<Box<dyn Fn() -> Vec<Notice> + Send + Sync>>,
     accepts_writes: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
+    staleness: OnceLock<Look>,
     is_stopping: AtomicBool,
 }
 
@@ -53,8 +54,14 @@ impl Health {
 
     /// The same, with a line for operators.
     pub(crate) fn noting(checks: Vec<(&'static str, Look)>, note: Look) -> Self {
-        let (notices, accepts_writes) = (OnceLock::new(), OnceLock::new());
-        Self(Arc::new(Inner { checks, note, notices, accepts_writes, is_stopping: AtomicBool::new(false) }))
+        Self(Arc::new(Inner {
+            checks,
+            note,
+            notices: OnceLock::new(),
+            accepts_writes: OnceLock::new(),
+            staleness: OnceLock::new(),
+            is_stopping: AtomicBool::new(false),
+        }))
     }
 
     pub(crate) fn note(&self) -> Option<String> {
@@ -69,6 +76,16 @@ impl Health {
     /// Sets the check for whether the server's role allows writes. Only the first call has an effect.
     pub(crate) fn set_write_check(&self, accepts_writes: impl Fn() -> bool + Send + Sync + 'static) {
         self.0.accepts_writes.get_or_init(|| Box::new(accepts_writes));
+    }
+
+    /// Sets the check for whether the server's data is out of date. Only the first call has an effect.
+    pub(crate) fn set_staleness_check(&self, staleness: Look) {
+        self.0.staleness.get_or_init(|| staleness);
+    }
+
+    /// An additional check that fails if the server's data is out of date.
+    pub(crate) fn check_freshness(&self) -> Checked {
+        Checked { name: "fresh", problem: self.0.staleness.get().and_then(|staleness| staleness()) }
     }
 
     /// Whether the server is ready, and its role allows writes.

@@ -185,6 +185,9 @@ metrics! { pub static {
 pub(crate) static {
     MAP_OP_GUESSES: Counter, "ombak_map_op_guesses_total", [], "map updates without a context that could mean either a removal (released `MapOp` layout) or an addition (preview layout); the server treated them as removals";
     CLOCK_JUMP: Gauge, "ombak_clock_jump_seconds", [], "size of a recent jump of the system clock that the server does not fully trust yet, otherwise 0";
+    CONNECTIONS_BLOCKED: Gauge, "ombak_connections_blocked", ["door"], "1 while new clients wait because of the connection limit";
+    LOG_LINES_DROPPED: Counter, "ombak_log_lines_dropped_total", ["reason"], "log lines dropped as `blocked` or `repeated`";
+    STORE_SYNC_AGE: Gauge, "ombak_store_sync_age_seconds", [], "age of the unfinished write-ahead log sync, or 0";
     IDEMPOTENCY_KEYS: Gauge, "ombak_idempotency_keys", [], "idempotency keys that count towards `idempotency_keys_max`";
     ARCHIVE_LAG: Gauge, "ombak_archive_lag_seconds", [], "seconds since the oldest write that cannot yet be restored from the archive";
     ARCHIVE_WRITE_AGE: Gauge, "ombak_archive_restorable_age_seconds", [], "seconds since the newest write that can be restored from the archive";

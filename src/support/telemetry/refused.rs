@@ -1,16 +1,12 @@
 //! Logs clients that are refused before they have logged in, or are not understood. Anybody can cause these lines, so their number is limited.
 
-use std::collections::HashMap;
 use std::fmt::Display;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::{LazyLock, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::LazyLock;
+use std::time::Instant;
 
-const WINDOW: Duration = Duration::from_secs(60);
-/// The lines of one kind in a window.
-const LINES_MAX: u32 = 100;
-/// The lines in a window that tell the same of one client, so that it does not hide the others.
-const REPEATS_MAX: u32 = 5;
+use super::rate_limit::RateLimit;
+
 /// Clients choose the names.
 const NAME_BYTES_MAX: usize = 100;
 
@@ -59,7 +55,7 @@ pub(crate) fn guess(peer: Option<SocketAddr>) {
 pub(crate) fn ancient_deadline(bucket: &str) {
     static LIMIT: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);
     let bucket = shortened(bucket);
-    if let Some(suppressed) = LIMIT.admit(Ipv4Addr::UNSPECIFIED.into(), bucket, Instant::now()) {
+    if let Some(suppressed) = LIMIT.admit_subject(bucket) {
         tracing::warn!(
             target: "ombak::telemetry::refused",
             bucket, suppressed,
@@ -97,50 +93,4 @@ pub(crate) fn throttled(address: IpAddr, user: &str) {
 
 fn shortened(name: &str) -> &str {
     &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
-}
-
-#[derive(Default)]
-struct RateLimit(Mutex<Window>);
-
-#[derive(Default)]
-struct Window {
-    ends: Option<Instant>,
-    lines: u32,
-    repeats: HashMap<(IpAddr, String), u32>,
-    suppressed: u64,
-}
-
-impl RateLimit {
-    /// If a line may be logged, returns the number of those that were left out since the last one.
-    fn admit(&self, address: IpAddr, subject: &str, now: Instant) -> Option<u64> {
-        let window = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if window.ends.is_none_or(|ends| now >= ends) {
-            *window = Window { ends: Some(now + WINDOW), suppressed: window.suppressed, ..Window::default() };
-        }
-        if window.lines < LINES_MAX {
-            let repeats = window.repeats.entry((address, subject.to_owned())).or_default();
-            if *repeats < REPEATS_MAX {
-                *repeats += 1;
-                window.lines += 1;
-                return Some(std::mem::take(&mut window.suppressed));
-            }
-        }
-        window.suppressed += 1;
-        None
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lines_are_limited_and_the_others_counted() {
-        let (limit, now) = (RateLimit::default(), Instant::now());
-        let admit = |host: u8, at| limit.admit([10, 0, 0, host].into(), "bob", at);
-        assert_eq!((0..20).filter_map(|_| admit(0, now)).count(), 5);
-        assert_eq!(admit(1, now), Some(15));
-        assert_eq!((2..202).filter_map(|host| admit(host, now)).count(), 94);
-        assert_eq!(admit(0, now + WINDOW), Some(106));
-    }
 }

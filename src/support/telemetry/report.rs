@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::health::{Checked, Health};
 use super::measure::Measure;
-use super::{metrics, process, requests, tally, task, traffic};
+use super::{log_queue, metrics, process, requests, tally, task, traffic};
 
 /// The health and the metrics of the server. Clones share them.
 #[derive(Clone)]
@@ -27,6 +27,7 @@ impl Report {
         measures.extend(self.health.check().into_iter().map(ready));
         measures.push(Measure::new(&metrics::PANICS, task::panics()));
         measures.push(Measure::labelled(&metrics::BUILD_INFO, env!("CARGO_PKG_VERSION"), 1_u64));
+        measures.extend(log_queue::measures());
         measures.extend(process::measures());
         measures.extend(traffic::measures());
         measures.extend(tally::measures());

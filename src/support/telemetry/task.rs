@@ -17,7 +17,7 @@ use std::task::{Context, Poll, ready};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
 use thiserror::Error;
-use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 use tokio::sync::Semaphore;
 use tokio::task::{self, JoinError, JoinSet};
 
@@ -139,6 +139,12 @@ pub(crate) fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
     JoinHandle(task::spawn_blocking(noted(what, Box::new(|| erase(work())))), PhantomData)
+}
+
+/// Runs work that may wait for the disk, in a caller that cannot await. Another thread takes over this thread's tasks.
+pub(crate) fn blocking<T>(work: impl FnOnce() -> T) -> T {
+    let has_workers = Handle::try_current().is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::MultiThread);
+    if has_workers { task::block_in_place(work) } else { work() }
 }
 
 /// Work that logs and counts its panic before the panic goes on.

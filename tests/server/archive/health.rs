@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 
 use super::Site;
 use super::s3::Fault;
-use crate::archives::{make, now, stop, wait_until_followed, wait_until_shipped};
+use crate::archives::{make, metric, now, stop, wait_until_followed, wait_until_shipped};
 use crate::dumps::{expect_refusal, succeeded};
 use crate::support::{Server, http_get, serve, text, wait_until};
 
@@ -137,6 +137,33 @@ fn a_stale_or_stopped_standby_does_not_count_as_backed_up() {
     stop(site.start("copy", &[]));
     assert_eq!(warnings_of_copies(&site, "copy"), [""; 3]);
     assert!(site.path("copy/LAST_BACKUP").exists());
+}
+
+#[test]
+fn a_standby_that_cannot_read_the_archive_is_stale_and_does_not_blame_its_primary() {
+    let site = Site::new();
+    let mut primary = site.primary("primary", &[]);
+    let standby = site.standby("standby", &[]);
+    let probe = |server: &Server, path| http_get(server.http.unwrap(), path, &[]).0;
+    let silence = || wait_until("a heartbeat is known", || metric(&standby, "primary_silence_seconds"));
+    wait_until("the standby is fresh", || probe(&standby, "/readyz?fresh") == 200);
+    silence();
+
+    site.s3.set(Fault::Refuses);
+    wait_until("the standby reports the outage", || {
+        text(&standby.ombak(&["status"]).stdout).contains("this standby cannot read the archive")
+    });
+    assert_eq!([probe(&standby, "/readyz"), probe(&standby, "/readyz?fresh")], [200, 503]);
+    assert_eq!(probe(&primary, "/readyz?fresh"), 200);
+    let before = silence();
+    let lag = metric(&standby, "standby_lag_seconds").unwrap();
+    wait_until("the lag has grown", || metric(&standby, "standby_lag_seconds") > Some(lag + 4.0));
+    assert!(silence() < before + 2.0, "the outage counts as the primary's silence");
+    assert!(!standby.failing_status().contains("primary: PROBLEM"));
+
+    site.s3.set(Fault::None);
+    wait_until("the standby is fresh again", || probe(&standby, "/readyz?fresh") == 200);
+    primary.warnings();
 }
 
 #[test]

@@ -122,7 +122,8 @@ fn a_server_of_an_earlier_release_cannot_ignore_only_missing() {
     std::fs::create_dir(site.path("old")).unwrap();
     let listener = UnixListener::bind(site.path("old/control.sock")).unwrap();
     let old_server = std::thread::spawn(move || {
-        let (stream, _) = listener.accept().unwrap();
+        // The first connection is the command's probe.
+        let stream = listener.incoming().nth(1).unwrap().unwrap();
         let request: Json = serde_json::from_str(&BufReader::new(&stream).lines().next().unwrap().unwrap()).unwrap();
         let body = json!({"reply": "failed", "reason": "request not understood: unknown variant `x`"});
         writeln!(&stream, "{}", json!({"version": 1, "body": body})).unwrap();

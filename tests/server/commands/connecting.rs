@@ -67,6 +67,30 @@ fn a_missing_listener_does_not_redirect_a_command_to_another_server() {
     assert!(!output.status.success() && text(&output.stderr).contains("http_listen is off"), "{output:?}");
 }
 
+#[test]
+fn commands_name_the_protocol_of_a_wrong_port() {
+    let server = Server::start();
+    let ports = [("Protocol Buffers", server.address), ("HTTP", server.http.unwrap()), ("gRPC", server.grpc.unwrap())];
+    for (line, needed) in [
+        ("get b k --host", "Protocol Buffers"),
+        ("put b k v --starttls --host", "Protocol Buffers"),
+        ("keys maps/b --host", "Protocol Buffers"),
+        ("wait-for-service --host", "Protocol Buffers"),
+        ("pbc call RpbPingReq --host", "Protocol Buffers"),
+        ("bench ping --seconds 1 --host", "Protocol Buffers"),
+        ("import riak --type maps --from", "Protocol Buffers"),
+        ("search list --host", "HTTP"),
+        ("watch b k --host", "HTTP"),
+        ("changes b --follow --host", "HTTP"),
+        ("map backup --to", "gRPC"),
+    ] {
+        for (found, address) in ports.into_iter().filter(|(found, _)| *found != needed) {
+            let expected = format!("this is the port for {found}, but the command needs the port for {needed}");
+            fails(&server, &format!("{line} {address}"), &expected);
+        }
+    }
+}
+
 /// Runs a command against a listener that never responds.
 #[track_caller]
 fn assert_times_out(line: &str, timeout: &str) {

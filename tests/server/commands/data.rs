@@ -136,9 +136,9 @@ fn refusals_say_what_to_do() {
 }
 
 #[test]
-fn one_backup_to_a_port_of_another_protocol_fails() {
+fn one_backup_to_an_unreachable_port_fails() {
     let server = Server::start();
-    let output = run(&server, &format!("map backup --once --to {}", server.address), b"");
+    let output = run(&server, &format!("map backup --once --to {}", crate::support::reserved_address()), b"");
     let said = text(&output.stderr);
     assert!(
         output.status.code() == Some(1) && said.contains("trying again") && said.contains("gRPC address"),

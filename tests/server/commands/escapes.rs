@@ -21,7 +21,7 @@ fn names_forge_no_lines_in_the_log() {
         printed(&server, &format!("put {NAME} {NAME} value"));
         server.kill();
         server.warnings();
-        let log = std::fs::read_to_string(server.data_dir.with_extension("log")).unwrap();
+        let log = server.log();
         assert_escaped(&log);
         let warning = log.lines().find(|line| line.contains("an object is large")).unwrap();
         match format {

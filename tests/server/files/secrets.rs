@@ -90,6 +90,6 @@ fn commands_that_do_less_than_they_seem_are_named_by_the_start_and_the_check() {
             assert_eq!(warnings.len(), expected.iter().len(), "{commands}: {warnings:?}");
             assert!(warnings.iter().zip(expected).all(|(found, text)| found.contains(text)), "{warnings:?}");
         }
-        assert!(!std::fs::read_to_string(server.data_dir.with_extension("log")).unwrap().contains("hunter2"));
+        assert!(!server.log().contains("hunter2"));
     }
 }

@@ -229,7 +229,7 @@ async fn every_request_is_logged_where_that_is_wanted() {
         put_over_http(&server, "k", &format!("traceparent: 00-{TRACE}-{CALLER}-01\r\n"));
         server.connect().expect_alive();
         put(&mut connect(server.grpc.unwrap()).await, "k", "v", 0).await.unwrap();
-        let log = std::fs::read_to_string(server.data_dir.with_extension("log")).unwrap();
+        let log = server.log();
         server.kill();
         let lines = log.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
         let lines: Vec<_> = lines.filter(|line| line["target"] == "ombak::access").collect();

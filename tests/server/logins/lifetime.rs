@@ -12,7 +12,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
-use super::{Secured, call, expect_line, log_of, until_closed};
+use super::{Secured, call, expect_line, until_closed};
 use crate::grpc_client::{Client, Stream, entry, request};
 use crate::support::{Server, block_on, http_get, with_sufficient_timeout};
 
@@ -85,7 +85,7 @@ async fn the_timeout_ends_grpc_connections_without_a_login() {
     stream.send(request(vec![entry("k", Some("v"), 9, 1)])).await;
     stream.expect_ok().await;
     expect_line(&secured.server, &["\"pbc\"", "authentication_timeout_ms"]);
-    assert_eq!(log_of(&secured.server).matches("a client was refused door=\"grpc\"").count(), 2);
+    assert_eq!(secured.server.log().matches("a client was refused door=\"grpc\"").count(), 2);
 }
 
 #[test]

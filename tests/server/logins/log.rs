@@ -2,7 +2,7 @@
 
 use openssl::ssl::{SslFiletype, SslVersion};
 
-use super::{Secured, call, expect_line, log_of, until_closed};
+use super::{Secured, call, expect_line, until_closed};
 use crate::support::{Connection, Server, http_get};
 
 #[test]
@@ -30,12 +30,12 @@ fn failed_handshakes_are_logged_with_address_and_reason() {
             expect_line(server, &["a client was refused", &peer, reason]);
         }
     }
-    assert_eq!(log_of(server).matches("a client was refused").count(), 6);
+    assert_eq!(server.log().matches("a client was refused").count(), 6);
     for _ in 0..20 {
         until_closed(server.https.unwrap(), b"GET / HTTP/1.0\r\n\r\n");
     }
     expect_line(server, &["did not start with a TLS handshake"]);
-    assert!(log_of(server).matches("did not start with a TLS handshake").count() <= 10);
+    assert!(server.log().matches("did not start with a TLS handshake").count() <= 10);
     assert_eq!((http_get(server.http.unwrap(), "/ping", &[]).0, server.connect().call(1, b"").0), (426, 0));
     for door in ["\"http\"", "\"pbc\""] {
         expect_line(server, &[door, "logins need TLS"]);
@@ -58,7 +58,7 @@ fn failed_logins_and_their_pauses_are_logged_and_requests_have_their_user() {
     expect_line(server, &["RpbPingReq", "user=\"app\""]);
     let warnings = server.warnings();
     assert!(matches!(&warnings[..], [line] if line.contains("delayed") && line.contains("\"ops\"")), "{warnings:?}");
-    assert!(!log_of(server).contains("outdated"));
+    assert!(!server.log().contains("outdated"));
 }
 
 #[test]

@@ -92,15 +92,11 @@ fn call(stream: &mut SslStream<TcpStream>, code: u8, payload: &[u8]) -> (u8, Str
     (reply[0], String::from_utf8_lossy(&reply[1..]).into_owned())
 }
 
-fn log_of(server: &Server) -> String {
-    std::fs::read_to_string(server.data_dir.with_extension("log")).unwrap()
-}
-
 /// Waits for a line of the log with all these parts.
 #[track_caller]
 fn expect_line(server: &Server, parts: &[&str]) {
     wait_until(&format!("the log contains a line with {parts:?}"), || {
-        let log = log_of(server);
+        let log = server.log();
         if log.lines().any(|line| parts.iter().all(|part| line.contains(part))) { Ok(()) } else { Err(log) }
     });
 }

@@ -1,6 +1,6 @@
 //! The test plays the proxy. `tests/suites/security/haproxy.sh` has a real one.
 
-use super::{Secured, expect_line, log_of, until_closed};
+use super::{Secured, expect_line, until_closed};
 use crate::support::{Connection, Server, http_get, ombak, text};
 
 const OUTSIDE: &str = "X-Forwarded-For: 203.0.113.9";
@@ -61,7 +61,7 @@ fn a_trusted_proxy_must_send_the_proxy_protocol_on_the_listeners_that_have_it() 
     for door in ["\"pbc\"", "\"http\""] {
         expect_line(&server, &[door, "peer=\"203.0.113.9:4711\""]);
     }
-    assert!(!log_of(&server).contains("refused"));
+    assert!(!server.log().contains("refused"));
     assert_eq!(until_closed(server.address, b"\0\0\0\x01\x01"), "");
     expect_line(&server, &["127.0.0.1:", "no PROXY protocol header"]);
     assert_eq!(http_get(server.http.unwrap(), "/ping", &[]).0, 200);

@@ -104,7 +104,7 @@ fn a_change_is_a_line_in_the_log_without_its_password() {
     server.printed(&["security", "add-user", "bob", "password=a secret", "k=v"]);
     assert!(!server.ombak(&["security", "add-user", "bob", "password=a secret"]).status.success());
     server.printed(&["security", "print-user", "bob"]);
-    let log = fs::read_to_string(server.data_dir.with_extension("log")).unwrap();
+    let log = server.log();
     let lines: Vec<_> = log.lines().filter(|line| line.contains("bob")).collect();
     let [line] = lines[..] else { panic!("not one line: {lines:#?}") };
     assert!(line.contains("uid ") && line.contains("add-user") && line.contains("k=v"), "{line}");

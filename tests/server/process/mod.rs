@@ -5,3 +5,5 @@ mod lifecycle;
 mod open_files;
 #[cfg(target_os = "linux")]
 mod socket_files;
+#[cfg(target_os = "linux")]
+mod stalls;

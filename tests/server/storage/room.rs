@@ -79,9 +79,7 @@ fn writes_resume_after_a_flush_had_no_room() {
     limit_files(&server, None);
     assert_resumes(&server);
     server.printed(&["compact"]);
-    assert!(
-        fs::read_to_string(server.data_dir.with_extension("log")).unwrap().contains("disk space is available again")
-    );
+    assert!(server.log().contains("disk space is available again"));
     assert_kept(server, 10);
 }
 

@@ -47,7 +47,6 @@ EXPECTED = {
     ("OmbakArchiveGap", "archived"),
     ("OmbakArchiveFailing", "follower"),
     ("OmbakArchiveStandbyBehind", "follower"),
-    ("OmbakArchivePrimarySilent", "follower"),
     ("OmbakReplaced", "replaced"),
     ("OmbakArchiveStale", "follower"),
     ("OmbakArchiveStale", "replaced"),

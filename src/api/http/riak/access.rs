@@ -36,12 +36,12 @@ fn need<'a>(route: &'a Route, method: &Method) -> Need<'a> {
         _ => Permission::PUT,
     };
     match route {
-        Route::Root | Route::Stats | Route::Livez | Route::Writez | Route::Readyz { is_verbose: false } => {
+        Route::Root | Route::Stats | Route::Livez | Route::Writez | Route::Readyz { is_verbose: false, .. } => {
             Need::Nothing
         }
         // The permissions for a job depend on its inputs.
         Route::Ping | Route::MapReduce | Route::Membership => Need::Login,
-        Route::Readyz { is_verbose: true } | Route::Metrics => Need::Login,
+        Route::Readyz { is_verbose: true, .. } | Route::Metrics => Need::Login,
         // Riak needs no login here, nor for the membership.
         Route::Queue => Need::Permission(Permission::LIST_KEYS, Place::Any),
         Route::Fold(Fold { told, bucket, .. }) => {

@@ -29,6 +29,7 @@ pub(in crate::api::http) enum Route {
     /// Whether the server is ready for requests.
     Readyz {
         is_verbose: bool,
+        needs_fresh_data: bool,
     },
     /// Whether the server is ready and accepts writes.
     Writez,
@@ -76,7 +77,10 @@ impl Route {
             ["stats"] => Self::Stats,
             ["livez"] => Self::Livez,
             ["writez"] => Self::Writez,
-            ["readyz"] => Self::Readyz { is_verbose: head.parameter("verbose").is_some() },
+            ["readyz"] => Self::Readyz {
+                is_verbose: head.parameter("verbose").is_some(),
+                needs_fresh_data: head.parameter("fresh").is_some(),
+            },
             ["metrics"] => Self::Metrics,
             ["mapred"] => Self::MapReduce,
             ["membership_request"] => Self::Membership,
@@ -259,8 +263,8 @@ mod tests {
         );
         assert_eq!(get("/types/t/buckets/b/datatypes/k"), Route::DataType(typed(), Some("k".into())));
         assert!(matches!(get("/cachedtrees/nvals/3/root"), Route::Fold(_)));
-        assert_eq!(get("/readyz"), Route::Readyz { is_verbose: false });
-        assert_eq!(get("/readyz?verbose"), Route::Readyz { is_verbose: true });
+        assert_eq!(get("/readyz"), Route::Readyz { is_verbose: false, needs_fresh_data: false });
+        assert_eq!(get("/readyz?verbose"), Route::Readyz { is_verbose: true, needs_fresh_data: false });
     }
 
     #[test]

@@ -7,6 +7,7 @@ mod datatype;
 mod listing;
 mod operation;
 mod pipeline;
+mod protocol;
 mod search_catalog;
 mod stream;
 #[cfg(test)]
@@ -41,6 +42,7 @@ pub use operation::{
     update_request,
 };
 pub use pipeline::{Pipeline, Received};
+pub(crate) use protocol::Protocol;
 pub use stream::ReplyStream;
 
 /// The largest length of a frame in the protocol. Memory grows only with the bytes that have arrived.
@@ -308,6 +310,7 @@ impl Client {
             if read.map_err(|cause| self.broken(cause))? == 0 {
                 return Err(ClientError::Closed { address: self.address.clone() });
             }
+            self.check_protocol()?;
         }
     }
 

@@ -109,7 +109,7 @@ impl Pipeline {
         if read.map_err(|cause| self.client.broken(cause))? == 0 {
             return Err(ClientError::Closed { address: self.client.address.clone() });
         }
-        Ok(())
+        self.client.check_protocol()
     }
 }
 

@@ -117,6 +117,16 @@ pub(in crate::backup::archive) struct SignOfLife {
     pub(crate) time: Moment,
     /// If there is no further sign by this time, the primary is reported as silent.
     pub(crate) deadline: Moment,
+    /// When the standby last looked for a newer sign.
+    pub(super) checked_at: Moment,
+}
+
+impl SignOfLife {
+    /// Leaves out the time since the last check, in which the standby could not have seen a newer sign.
+    pub(super) fn without_unchecked_time(self, now: Moment) -> Self {
+        let unchecked = now.since(self.checked_at);
+        Self { time: self.time.plus(unchecked), deadline: self.deadline.plus(unchecked), checked_at: now }
+    }
 }
 
 pub(in crate::backup::archive) enum Order {
@@ -159,7 +169,8 @@ impl<L: Local> Server<L> {
     }
 
     pub(crate) fn status(&self) -> Status {
-        self.status.borrow().clone()
+        let status = self.status.borrow().clone();
+        Status { sign_of_life: status.sign_of_life.map(|sign| sign.without_unchecked_time(self.local.now())), ..status }
     }
 
     pub(super) fn update_status(&self, change: impl FnOnce(&mut Status)) {

@@ -42,6 +42,10 @@ pub(super) struct Standby<'a, L> {
     last_seen: Option<Observation>,
     /// When to list the heartbeats again.
     heartbeats_at: Instant,
+    /// Whether the last listing of the heartbeats succeeded.
+    has_listed_heartbeats: bool,
+    /// Whether the previous round could have seen a sign of life.
+    was_watching: bool,
 }
 
 /// What a standby has seen of its primary in one round.
@@ -79,6 +83,8 @@ impl<'a, L: Local> Standby<'a, L> {
             counter,
             last_seen: None,
             heartbeats_at: Instant::now(),
+            has_listed_heartbeats: false,
+            was_watching: false,
         }
     }
 
@@ -95,15 +101,13 @@ impl<'a, L: Local> Standby<'a, L> {
     pub(super) async fn round(&mut self) -> Instant {
         let began = Instant::now();
         let surveyed = if began >= self.survey_at { self.survey().await } else { Ok(()) };
-        let obstacle = match async {
-            surveyed?;
-            self.catch_up().await
-        }
-        .await
-        {
+        let caught_up = if surveyed.is_ok() { self.catch_up().await } else { surveyed };
+        let has_read_archive = !matches!(caught_up, Err(ArchiveError::Storage(_)));
+        let obstacle = match caught_up {
             Ok(()) if self.has_begun_promotion() => Some(Obstacle::UnfinishedPromotion),
             Ok(()) => doubt(&self.tree, self.following.history),
             Err(ArchiveError::Obstacle(obstacle)) => Some(obstacle),
+            Err(ArchiveError::Storage(reason)) => Some(Obstacle::UnreadableArchive(reason)),
             Err(error) => Some(Obstacle::Failure(error.to_string())),
         };
         if obstacle.is_some() {
@@ -111,6 +115,7 @@ impl<'a, L: Local> Standby<'a, L> {
         }
         self.report(obstacle);
         self.watch_primary().await;
+        self.count_silence(has_read_archive && self.has_listed_heartbeats);
         // A busy primary uploads once per interval, so the next round aims to follow its next segment closely.
         let (interval, age) = (self.server.options.interval, self.server.local.now().since(self.following.at.time));
         match (interval + interval / 5).checked_sub(age) {
@@ -118,6 +123,17 @@ impl<'a, L: Local> Standby<'a, L> {
             None if age < 2 * interval => began + interval / 2,
             None => began + interval,
         }
+    }
+
+    /// Adds the time since the previous round to the primary's silence, if both rounds could read the archive.
+    fn count_silence(&mut self, is_watching: bool) {
+        let counts = std::mem::replace(&mut self.was_watching, is_watching) && is_watching;
+        let now = self.server.local.now();
+        let advance = |sign: SignOfLife| match counts {
+            true => SignOfLife { checked_at: now, ..sign },
+            false => sign.without_unchecked_time(now),
+        };
+        self.server.update_status(|status| status.sign_of_life = status.sign_of_life.map(advance));
     }
 
     /// Publishes the primary's latest sign of life. Once the standby has caught up, it dates each new sign with its own
@@ -129,7 +145,9 @@ impl<'a, L: Local> Standby<'a, L> {
         if Instant::now() >= self.heartbeats_at {
             self.heartbeats_at = Instant::now() + self.server.survey_interval();
             // The rest of the round reports an archive that fails.
-            heartbeat = Heartbeat::latest(&self.history(), heartbeat).await.unwrap_or(heartbeat);
+            let listed = Heartbeat::latest(&self.history(), heartbeat).await;
+            self.has_listed_heartbeats = listed.is_ok();
+            heartbeat = listed.unwrap_or(heartbeat);
         }
         let (marks, now) = (node.folder.marks, self.server.local.now());
         let Some(heartbeat) = heartbeat else {
@@ -146,7 +164,7 @@ impl<'a, L: Local> Standby<'a, L> {
                 {
                     return;
                 }
-                SignOfLife { time: now, deadline: now.plus(allowance) }
+                SignOfLife { time: now, deadline: now.plus(allowance), checked_at: now }
             }
             None => {
                 let time = heartbeat.time.max(at.time).min(now);
@@ -154,7 +172,11 @@ impl<'a, L: Local> Standby<'a, L> {
                 let has_asked = node.record.origin == self.server.options.origin
                     && self.history().mark(Mark::Ping(marks.pongs + 1)).await.is_ok();
                 let answered_by = now.plus(SILENCE_TIME + self.server.survey_interval() + self.server.options.interval);
-                SignOfLife { time, deadline: if has_asked { answered_by } else { time.plus(allowance) } }
+                SignOfLife {
+                    time,
+                    deadline: if has_asked { answered_by } else { time.plus(allowance) },
+                    checked_at: now,
+                }
             }
         };
         self.server.update_status(|status| status.sign_of_life = Some(sign));

@@ -55,6 +55,10 @@ impl Fault {
         LASTING.iter().find(|(part, _)| reason.contains(part)).map(|(_, advice)| *advice)
     }
 
+    fn is_wrong_port(&self) -> bool {
+        matches!(self, Self::Client(error) if error.wrong_port().is_some())
+    }
+
     fn is_refusal(&self) -> bool {
         matches!(self, Self::Client(ClientError::Refused { .. }))
     }
@@ -157,7 +161,7 @@ impl Link {
             match connected {
                 Ok(client) => break client,
                 // A wrong password must not be tried again and again.
-                Err(fault) if fault.is_refusal() || failures == self.access.retries => {
+                Err(fault) if fault.is_refusal() || fault.is_wrong_port() || failures == self.access.retries => {
                     return Err(Stop::Source(fault.text()));
                 }
                 Err(_) => failures += 1,
@@ -175,7 +179,7 @@ impl Link {
             (self.client, self.is_suspect) = (None, matches!(fault, Fault::Late));
         }
         *failures += 1;
-        *failures <= self.access.retries && fault.advice().is_none()
+        *failures <= self.access.retries && fault.advice().is_none() && !fault.is_wrong_port()
     }
 
     pub(super) async fn type_props(&mut self, name: &Bytes) -> Result<Answer<RpbBucketProps>, Stop> {

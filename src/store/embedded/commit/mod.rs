@@ -31,6 +31,7 @@ use super::merge_signal::MergeSignal;
 use super::objects::copy::ActiveCopy;
 use super::objects::sweep::Sweeps;
 use super::options::RowLimits;
+use super::sync_timer::SyncTimer;
 use super::throttle::{Inflow, Throttle};
 use super::tree::Tree;
 use super::tree::changes::ChangedRows;
@@ -77,6 +78,7 @@ pub(super) struct Commits {
     pub(super) logged_bytes: AtomicU64,
     /// The value of `logged_bytes` when the last memtable was frozen.
     frozen_log_bytes: AtomicU64,
+    pub(super) sync_timer: SyncTimer,
     /// The duration of each sync, and the number of writes that it made durable.
     pub(super) sync_times: Histogram,
     pub(super) sync_writes: Histogram,
@@ -228,6 +230,7 @@ impl Commits {
             syncs: AtomicU64::new(0),
             logged_bytes: AtomicU64::new(0),
             frozen_log_bytes: AtomicU64::new(0),
+            sync_timer: SyncTimer::default(),
             sync_times: Histogram::new(),
             sync_writes: Histogram::new(),
             flush_times: Histogram::new(),
@@ -310,7 +313,7 @@ impl Commits {
     }
 
     /// The metrics of the log and of background work.
-    pub(super) fn measures(&self) -> [Measure; 12] {
+    pub(super) fn measures(&self) -> [Measure; 13] {
         let (sweeps, copies) = {
             let queue = self.queue();
             (queue.sweeps.len(), usize::from(queue.copy.is_some()))
@@ -319,6 +322,7 @@ impl Commits {
             Measure::new(&metrics::STORE_MEMORY_NEEDED_BYTES, self.long_keys.memory_needed_bytes()),
             Measure::new(&metrics::STORE_SWEEPS_PENDING, sweeps),
             Measure::new(&metrics::STORE_CLEANUPS_PENDING, copies + self.tree.garbage().objects.due_count()),
+            Measure::new(&metrics::STORE_SYNC_AGE, self.sync_timer.age().as_secs_f64()),
             Measure::new(&metrics::STORE_SYNC_DURATION, self.sync_times.read(0)),
             Measure::new(&metrics::STORE_SYNC_WRITES, self.sync_writes.read(0)),
             Measure::new(&metrics::STORE_LOG_WRITTEN_BYTES, self.logged_bytes.load(Ordering::Relaxed)),

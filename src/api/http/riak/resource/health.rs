@@ -13,7 +13,7 @@ pub(super) enum Health {
     /// answers reads.
     Live,
     /// Whether the server is ready for requests. A verbose answer has a line for each check.
-    Ready { is_verbose: bool },
+    Ready { is_verbose: bool, needs_fresh_data: bool },
     /// Whether the server is ready and accepts writes.
     Writable,
 }
@@ -26,15 +26,16 @@ impl Resource for Health {
     }
 
     async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
-        let is_verbose = match self {
+        let (is_verbose, needs_fresh_data) = match self {
             Self::Live => return Ok(response::text(StatusCode::OK, "ok\n")),
             Self::Writable if ask.api.report.health.is_writable() => {
                 return Ok(response::text(StatusCode::OK, "writable\n"));
             }
             Self::Writable => return Ok(response::text(StatusCode::SERVICE_UNAVAILABLE, "not writable\n")),
-            Self::Ready { is_verbose } => is_verbose,
+            Self::Ready { is_verbose, needs_fresh_data } => (is_verbose, needs_fresh_data),
         };
-        let checked = ask.api.report.health.check();
+        let mut checked = ask.api.report.health.check();
+        checked.extend(needs_fresh_data.then(|| ask.api.report.health.check_freshness()));
         let is_ready = checked.iter().all(|checked| checked.problem.is_none());
         let mut text = String::new();
         for checked in checked.iter().filter(|_| is_verbose) {

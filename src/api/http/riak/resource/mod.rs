@@ -36,7 +36,9 @@ pub(super) async fn dispatch(route: Route, ask: &mut Ask<'_>) -> Result<Response
         Route::Stats => decide(stats::Stats, ask).await,
         Route::Livez => decide(health::Health::Live, ask).await,
         Route::Writez => decide(health::Health::Writable, ask).await,
-        Route::Readyz { is_verbose } => decide(health::Health::Ready { is_verbose }, ask).await,
+        Route::Readyz { is_verbose, needs_fresh_data } => {
+            decide(health::Health::Ready { is_verbose, needs_fresh_data }, ask).await
+        }
         Route::Metrics => decide(metrics::Metrics, ask).await,
         Route::MapReduce => decide(mapred::MapReduce::default(), ask).await,
         Route::Buckets(bucket_type) => decide(Names::new(Listed::Buckets(bucket_type)), ask).await,
