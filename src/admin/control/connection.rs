@@ -30,6 +30,10 @@ pub(super) struct Connection {
 /// Works for the client, and returns `None` if it closes the connection meanwhile. A client that only closes its
 /// sending side still waits for the reply. Further requests stay in the reader.
 pub(super) async fn while_there<T>(reader: &mut BufReader<OwnedReadHalf>, work: impl Future<Output = T>) -> Option<T> {
+    // The client may have given up while the server was paused. The runtime may not know that yet, but a write does.
+    if rustix::io::write(reader.get_ref().as_ref(), &[]) == Err(rustix::io::Errno::PIPE) {
+        return None;
+    }
     let closed = async {
         let has_left = match reader.fill_buf().await {
             Ok(ahead) if !ahead.is_empty() => false,
@@ -41,10 +45,9 @@ pub(super) async fn while_there<T>(reader: &mut BufReader<OwnedReadHalf>, work: 
         }
     };
     tokio::select! {
-        // The work must not begin if the client has already given up, for example while the server was paused.
         biased;
-        () = closed => None,
         done = work => Some(done),
+        () = closed => None,
     }
 }
 

@@ -76,7 +76,7 @@ fn a_hung_disk_fails_the_health_checks_until_it_responds() {
 }
 
 /// Starts a server whose log nobody reads yet, and sends requests until it has dropped lines.
-fn server_with_blocked_log() -> (Server, PipeReader, TempDir) {
+fn server_with_blocked_log() -> (TempDir, PipeReader, Server) {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
     std::fs::write(data.with_extension("log"), "").unwrap();
@@ -90,12 +90,12 @@ fn server_with_blocked_log() -> (Server, PipeReader, TempDir) {
         (0..100).for_each(|_| drop(connection.ask(&write)));
         server.metric(BLOCKED_LINES) > 0.0
     });
-    (server, reader, dir)
+    (dir, reader, server)
 }
 
 #[test]
 fn a_blocked_log_delays_neither_requests_nor_a_shutdown() {
-    let (server, _reader, _dir) = server_with_blocked_log();
+    let (_dir, _reader, server) = server_with_blocked_log();
     assert_eq!(probe(&server, "/writez"), 200);
     server.printed(&["test"]);
     stop(server);
@@ -103,7 +103,7 @@ fn a_blocked_log_delays_neither_requests_nor_a_shutdown() {
 
 #[test]
 fn a_log_that_resumes_reports_the_dropped_lines_and_gets_the_last_ones() {
-    let (server, reader, _dir) = server_with_blocked_log();
+    let (_dir, reader, server) = server_with_blocked_log();
     let mut reader = BufReader::new(reader);
     let report = (&mut reader).lines().map(Result::unwrap).find(|line| line.contains("lines were dropped")).unwrap();
     assert!(report.ends_with(&format!("lines={}", server.metric(BLOCKED_LINES))), "{report}");

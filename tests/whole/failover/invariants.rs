@@ -139,6 +139,8 @@ fn standby_converges(cluster: &mut Cluster, index: usize, writes: &BTreeSet<u64>
         let env = history.as_deref().map(|history| ("OMBAK_STANDBY_OF_HISTORY", history));
         cluster.start_with(index, env.as_slice());
         expect_same(&export(&cluster.nodes[index]), contents).expect("a new standby equals the primary");
+    } else {
+        wait_until("the standby may join a read pool", || http_get(node.place().http, "/readyz?fresh", &[]).0 == 200);
     }
 }
 

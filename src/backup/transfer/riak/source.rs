@@ -160,8 +160,9 @@ impl Link {
             };
             match connected {
                 Ok(client) => break client,
+                Err(fault) if fault.is_wrong_port() => return Err(Stop::Source(fault.text())),
                 // A wrong password must not be tried again and again.
-                Err(fault) if fault.is_refusal() || fault.is_wrong_port() || failures == self.access.retries => {
+                Err(fault) if fault.is_refusal() || failures == self.access.retries => {
                     return Err(Stop::Source(fault.text()));
                 }
                 Err(_) => failures += 1,
@@ -179,7 +180,7 @@ impl Link {
             (self.client, self.is_suspect) = (None, matches!(fault, Fault::Late));
         }
         *failures += 1;
-        *failures <= self.access.retries && fault.advice().is_none() && !fault.is_wrong_port()
+        *failures <= self.access.retries && fault.advice().is_none()
     }
 
     pub(super) async fn type_props(&mut self, name: &Bytes) -> Result<Answer<RpbBucketProps>, Stop> {
@@ -213,6 +214,7 @@ impl Link {
         loop {
             let fault = match within(self.access.timeout, call(self.client().await?, argument)).await {
                 Ok(answer) => return Ok(Ok(answer)),
+                Err(fault) if fault.is_wrong_port() => return Err(Stop::Source(fault.text())),
                 Err(fault) => fault,
             };
             if !self.survives(&fault, &mut failures) {
