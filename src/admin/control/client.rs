@@ -59,7 +59,9 @@ pub(crate) async fn send(data_dir: &Path, request: &Request) -> Result<Replies, 
     }
     line.push(b'\n');
     let limit = TIMEOUT.try_get().unwrap_or(TIMEOUT_DEFAULT);
-    let late = |outcome| io(io::Error::new(ErrorKind::TimedOut, format!("no response within {limit:?}; {outcome}")));
+    let late = |outcome| {
+        io(io::Error::new(ErrorKind::TimedOut, format!("the server did not respond within {limit:?}; {outcome}")))
+    };
     timeout(limit, probe(data_dir)).await.map_err(|_| late("the request was not sent"))??;
     let exchange = async {
         let mut reader = BufReader::new(connect(data_dir).await?);

@@ -11,7 +11,7 @@ use super::lineage::Lineage;
 use super::record::Reason;
 use super::time::Moment;
 use crate::store::embedded::offline::{LINEAGE_FILE, REPAIRED_FILE};
-use crate::support::telemetry::task::blocking;
+use crate::support::telemetry::task::block_in_place;
 
 /// The previous version of the file. Overwriting it needs no free space.
 const SPARE: &str = "HISTORY.new";
@@ -75,7 +75,7 @@ impl LineageFile {
 
     /// The change takes effect in this process even if it cannot be saved.
     pub(super) fn update(&self, change: impl FnOnce(&mut Option<Lineage>)) -> Result<(), ArchiveError> {
-        blocking(|| {
+        block_in_place(|| {
             let _saving = self.saving.lock().unwrap_or_else(PoisonError::into_inner);
             change(&mut self.lock());
             match self.get() {

@@ -142,7 +142,7 @@ pub(crate) fn spawn_blocking<T: Send + 'static>(
 }
 
 /// Runs work that may wait for the disk, in a caller that cannot await. Another thread takes over this thread's tasks.
-pub(crate) fn blocking<T>(work: impl FnOnce() -> T) -> T {
+pub(crate) fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
     let has_workers = Handle::try_current().is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::MultiThread);
     if has_workers { task::block_in_place(work) } else { work() }
 }

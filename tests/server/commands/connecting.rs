@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use super::{fails, json_of, printed};
 use crate::support::{Server, ombak, text, with_sufficient_timeout};
@@ -131,7 +132,10 @@ fn idle_streams_outlast_the_timeout() {
             let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
             let Some(first) = lines.next() else {
                 let output = child.wait_with_output().unwrap();
-                assert!(text(&output.stderr).contains("no response within"), "{output:?}");
+                assert!(
+                    text(&output.stderr).contains(&format!(" within {:?}", Duration::from_millis(timeout_ms))),
+                    "{output:?}"
+                );
                 return None;
             };
             assert!(first.unwrap().contains("first"));

@@ -160,9 +160,9 @@ async fn control_requests_to_a_paused_server_time_out_and_have_no_effect() {
     let create = ControlRequest::BucketTypeCreate { name: "late".to_owned(), props_json: None };
     let result = tokio::time::timeout(Duration::from_secs(600), request(&server.data_dir, &create)).await.unwrap();
     let error = result.unwrap_err().to_string();
-    assert!(error.ends_with("no response within 60s; the request was not sent"), "{error}");
+    assert!(error.ends_with("did not respond within 60s; the request was not sent"), "{error}");
     for command in ["status", "ping", "test", "ringready"] {
-        expect_refusal(server.ombak(&[command, "--timeout", "50ms"]), "no response within 50ms");
+        expect_refusal(server.ombak(&[command, "--timeout", "50ms"]), "did not respond within 50ms");
     }
     server.signal("CONT");
     assert!(!server.printed(&["bucket-type", "list"]).contains("late"));

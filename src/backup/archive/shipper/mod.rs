@@ -26,6 +26,7 @@ use crate::store::Fence;
 use crate::store::embedded::{Backlog, BacklogFile, EmbeddedStore};
 use crate::support::budget::MemoryBudget;
 use crate::support::receipt::Cause;
+use crate::support::telemetry::task::block_in_place;
 
 pub(super) use self::report::lag_max;
 
@@ -109,7 +110,7 @@ impl Shipper {
     /// Starts collecting the writes of a promoted standby, and returns the position before the first one.
     pub(super) async fn begin_log(&self) -> Result<u64, ArchiveError> {
         self.store.sync().await?;
-        self.backlog.begin().map_err(ArchiveError::Backlog)?;
+        block_in_place(|| self.backlog.begin()).map_err(ArchiveError::Backlog)?;
         let backlog = self.backlog.state();
         self.progress().begin_history();
         Ok(backlog.shipped.unwrap_or(backlog.position))
@@ -186,7 +187,7 @@ impl Shipper {
         loop {
             let next = Instant::now() + self.options.interval;
             if self.backlog.state().data_since_us.is_some() {
-                self.backlog.seal();
+                block_in_place(|| self.backlog.seal());
             }
             while self.repeat(Job::Segment, || self.ship_oldest(history, lineage)).await {}
             tokio::select! {
@@ -224,7 +225,7 @@ impl Shipper {
 
     /// Waits until the archive has the log up to a position, or the backlog has lost that.
     async fn ship_through(&self, position: u64) {
-        self.backlog.seal();
+        block_in_place(|| self.backlog.seal());
         self.ship_while(|| self.backlog.state().shipped.is_some_and(|shipped| shipped < position)).await;
     }
 }

@@ -20,6 +20,7 @@ use crate::backup::archive::time::Moment;
 use crate::backup::dump::Backup;
 use crate::support::budget::{Allowance, MemoryBudget};
 use crate::support::spill::Spill;
+use crate::support::telemetry::task::block_in_place;
 use crate::support::wall_clock;
 
 /// The longest time between two comparisons.
@@ -212,7 +213,7 @@ impl Shipper {
         let is_new = |base: Point| last.is_none_or(|last| base.time > last.time && base.position >= last.position);
         drop(delete_parts(history, |base| is_new(base) && lineage.owns(base, position)).await);
         if self.backlog.state().shipped.is_none() {
-            self.backlog.begin().map_err(ArchiveError::Backlog)?;
+            block_in_place(|| self.backlog.begin()).map_err(ArchiveError::Backlog)?;
         }
         let begun = Moment(self.backlog.now_us());
         let (snapshot, position, time) = self.store.snapshot_with_position().await?;
