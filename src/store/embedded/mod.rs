@@ -47,6 +47,7 @@ mod merge_signal;
 mod merger;
 mod prepare;
 mod reclaim;
+mod sync_timer;
 mod threads;
 mod throttle;
 

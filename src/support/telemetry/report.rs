@@ -6,7 +6,7 @@ use super::health::{Checked, Health};
 use super::measure::Measure;
 use super::top::Top;
 use super::top::snapshot::Snapshot;
-use super::{metrics, process, requests, tally, task, traffic};
+use super::{log_queue, metrics, process, requests, tally, task, traffic};
 
 /// The health and the metrics of the server. Clones share them.
 #[derive(Clone)]
@@ -39,6 +39,7 @@ impl Report {
         measures.extend(self.health.check().into_iter().map(ready));
         measures.push(Measure::new(&metrics::PANICS, task::panics()));
         measures.push(Measure::labelled(&metrics::BUILD_INFO, env!("CARGO_PKG_VERSION"), 1_u64));
+        measures.extend(log_queue::measures());
         measures.extend(process::measures());
         measures.extend(traffic::measures());
         measures.extend(tally::measures());

@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use super::{fails, json_of, printed};
 use crate::support::{Server, ombak, text, with_sufficient_timeout};
@@ -67,6 +68,30 @@ fn a_missing_listener_does_not_redirect_a_command_to_another_server() {
     assert!(!output.status.success() && text(&output.stderr).contains("http_listen is off"), "{output:?}");
 }
 
+#[test]
+fn commands_name_the_protocol_of_a_wrong_port() {
+    let server = Server::start();
+    let ports = [("Protocol Buffers", server.address), ("HTTP", server.http.unwrap()), ("gRPC", server.grpc.unwrap())];
+    for (line, needed) in [
+        ("get b k --host", "Protocol Buffers"),
+        ("put b k v --starttls --host", "Protocol Buffers"),
+        ("keys maps/b --host", "Protocol Buffers"),
+        ("wait-for-service --host", "Protocol Buffers"),
+        ("pbc call RpbPingReq --host", "Protocol Buffers"),
+        ("bench ping --seconds 1 --host", "Protocol Buffers"),
+        ("import riak --type maps --from", "Protocol Buffers"),
+        ("search list --host", "HTTP"),
+        ("watch b k --host", "HTTP"),
+        ("changes b --follow --host", "HTTP"),
+        ("map backup --to", "gRPC"),
+    ] {
+        for (found, address) in ports.into_iter().filter(|(found, _)| *found != needed) {
+            let expected = format!("this is the port for {found}, but the command needs the port for {needed}");
+            fails(&server, &format!("{line} {address}"), &expected);
+        }
+    }
+}
+
 /// Runs a command against a listener that never responds.
 #[track_caller]
 fn assert_times_out(line: &str, timeout: &str) {
@@ -107,7 +132,10 @@ fn idle_streams_outlast_the_timeout() {
             let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
             let Some(first) = lines.next() else {
                 let output = child.wait_with_output().unwrap();
-                assert!(text(&output.stderr).contains("no response within"), "{output:?}");
+                assert!(
+                    text(&output.stderr).contains(&format!(" within {:?}", Duration::from_millis(timeout_ms))),
+                    "{output:?}"
+                );
                 return None;
             };
             assert!(first.unwrap().contains("first"));

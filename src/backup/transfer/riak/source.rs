@@ -55,6 +55,10 @@ impl Fault {
         LASTING.iter().find(|(part, _)| reason.contains(part)).map(|(_, advice)| *advice)
     }
 
+    fn is_wrong_port(&self) -> bool {
+        matches!(self, Self::Client(error) if error.wrong_port().is_some())
+    }
+
     fn is_refusal(&self) -> bool {
         matches!(self, Self::Client(ClientError::Refused { .. }))
     }
@@ -156,6 +160,7 @@ impl Link {
             };
             match connected {
                 Ok(client) => break client,
+                Err(fault) if fault.is_wrong_port() => return Err(Stop::Source(fault.text())),
                 // A wrong password must not be tried again and again.
                 Err(fault) if fault.is_refusal() || failures == self.access.retries => {
                     return Err(Stop::Source(fault.text()));
@@ -209,6 +214,7 @@ impl Link {
         loop {
             let fault = match within(self.access.timeout, call(self.client().await?, argument)).await {
                 Ok(answer) => return Ok(Ok(answer)),
+                Err(fault) if fault.is_wrong_port() => return Err(Stop::Source(fault.text())),
                 Err(fault) => fault,
             };
             if !self.survives(&fault, &mut failures) {
