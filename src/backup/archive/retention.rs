@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use super::base::Manifest;
 use super::decide::losses::{Cut, cut_off, cut_off_at, unshared_log};
 use super::decide::standing::{conflict, needed_from};
@@ -55,11 +57,13 @@ pub(super) async fn prune(
     retention: Retention,
     mut withdrawn: Option<(Moment, u64)>,
 ) -> Result<Option<(Moment, u64)>, ArchiveError> {
+    let began = Instant::now();
     withdrawn.iter_mut().for_each(|(since, _)| *since = retention.now.min(*since));
     let bases = history.bases().await?;
     let (old, kept) = bases.split_at(count_obsolete(history, &bases, retention).await?);
     let Some(first_kept) = kept.iter().map(|base| base.position).min() else { return Ok(withdrawn) };
     history.delete(old.iter().map(|base| base.manifest_key())).await?;
+    let withdrawal = (retention.now.plus(began.elapsed()), first_kept);
     if let Some((_, before)) = withdrawn.take_if(|(since, _)| retention.now.since(*since) >= retention.grace()) {
         let position = before.min(first_kept);
         delete_parts_before(history, position, kept).await?;
@@ -67,9 +71,9 @@ pub(super) async fn prune(
         let merge_start = logs_for_merges(history.storage(), &tree, retention).await?.remove(&history.id);
         delete_log(history, position.min(merge_start.unwrap_or(u64::MAX))).await?;
         // Others may have been withdrawn meanwhile.
-        withdrawn = (before < first_kept).then_some((retention.now, first_kept));
+        withdrawn = (before < first_kept).then_some(withdrawal);
     }
-    Ok(withdrawn.or((!old.is_empty()).then_some((retention.now, first_kept))))
+    Ok(withdrawn.or((!old.is_empty()).then_some(withdrawal)))
 }
 
 /// Applies the retention to the histories that `own` has superseded. Their records and marks stay, so that the tree

@@ -33,6 +33,7 @@ use super::log_entry;
 use crate::domain::dot::Time;
 use crate::support::receipt::watermark::LogPosition;
 use crate::support::receipt::{FailureKind, StoreError};
+use crate::support::telemetry::task::block_in_place;
 use crate::support::wall_clock;
 
 pub(crate) use self::commits::Commit;
@@ -107,8 +108,9 @@ impl Backlog {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        // After a panic, a file may lack a commit. Its reader finds that.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        // The holder may be waiting for the disk. After a panic, a file may lack a commit, which its reader notices.
+        let wait = |_| block_in_place(|| self.state.lock().unwrap_or_else(PoisonError::into_inner));
+        self.state.try_lock().map_err(drop).unwrap_or_else(wait)
     }
 
     /// Adds the entries of a frame, each after its length. `has_room` tells whether the disk can spare another file.
