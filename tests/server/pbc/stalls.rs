@@ -121,7 +121,7 @@ fn requests_that_wait_for_bytes_hold_up_no_others() {
 #[test]
 fn a_peer_that_left_while_its_large_frame_waited_for_bytes_is_gone() {
     let env = [("OMBAK_BUFFERED_BYTES_MAX", "1048576"), ("OMBAK_CONNECTIONS_MAX", "2")];
-    let server = Server::start_with(&env);
+    let mut server = Server::start_with(&env);
     let request = put("default", "b", "k", &"x".repeat(900_000));
     let large = frame(request.code().number(), &request.encode());
     let (mut first, mut second) = (server.connect(), server.connect());
@@ -134,6 +134,9 @@ fn a_peer_that_left_while_its_large_frame_waited_for_bytes_is_gone() {
     server.connect().expect_alive();
     first.send(&large[100_000..]);
     assert_eq!(first.receive(), (12, vec![]));
+    // The third client may have arrived before the server noticed that the second had left.
+    let warnings = server.warnings();
+    assert!(warnings.iter().all(|line| line.contains("the connection limit is reached")), "{warnings:?}");
 }
 
 /// With so little memory, only the first write finds room while the disk stalls.
