@@ -53,11 +53,11 @@ pub(crate) struct ReplacementMarks {
 /// The stranded writes bring back an object or a counter that a client has deleted on the primary.
 #[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
 pub(crate) enum Revival {
-    #[error("the object was deleted here")]
+    #[error("the object was deleted on the primary")]
     Object,
-    #[error("a counter of the map was removed here")]
+    #[error("a counter of the map was removed on the primary")]
     Counter,
-    #[error("the object or a counter may have been deleted here, in a part of the log that is missing")]
+    #[error("the object or a counter may have been deleted, in a missing part of the primary's log")]
     Possible,
 }
 

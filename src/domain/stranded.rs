@@ -87,9 +87,9 @@ pub(crate) enum Unmergeable {
     NoTransactions,
     #[error("this server's log since the failover is incomplete, and may have had a conflicting write")]
     MissingLog,
-    #[error("the write could bring back deleted data")]
+    #[error("a merge with --skip-deleted has left it out")]
     Deleted,
-    #[error("a later write or delete here wins")]
+    #[error("a later write or delete on the primary supersedes it")]
     Overwritten,
     #[error("the object has expired")]
     ExpiredOnBoth,

@@ -27,7 +27,7 @@ pub(crate) struct MergeArgs {
     /// Also merge counters that Ombak 0.4.0 may have replaced. `--dry-run` marks their keys with `check`
     #[arg(long)]
     force: bool,
-    /// Skip objects that would come back after a delete. `--dry-run` marks their keys with `revive`
+    /// Skip the objects that a plain `--dry-run` labels `revive`. A later merge cannot apply their writes
     #[arg(long)]
     skip_deleted: bool,
 }
@@ -67,8 +67,8 @@ impl MergeArgs {
             warn("conditions are not checked again, so merged writes can break a limit that each server enforced");
         }
         if has_revivals {
-            let advice = if self.dry_run { "to leave them out, add --skip-deleted" } else { "check their values" };
-            warn(format!("the keys that are marked with `revive` bring back deleted data: {advice}"));
+            let advice = if self.dry_run { "--skip-deleted leaves them out for good" } else { "check their values" };
+            warn(format!("the keys with the label `revive` get a deleted object or counter back: {advice}"));
         }
         if was_dismissed {
             warn("writes that were merged or dismissed earlier are left out: `ombak restore --history` can read them");

@@ -187,7 +187,9 @@ fn count(mut reader: SegmentReader, written: &mut Written) -> Result<(), Archive
         for (position, time, entry) in writes.drain(..) {
             if position > written.end {
                 let since = if written.count == 0 { Some(time) } else { written.since };
-                *written = Written { count: written.count + u64::from(is_data(&entry)), end: position, since };
+                let count =
+                    if let LogEntry::Transaction(parts) = &entry { parts.len() } else { is_data(&entry).into() };
+                *written = Written { count: written.count + count as u64, end: position, since };
             }
         }
     }

@@ -305,7 +305,12 @@ impl EmbeddedStore {
         self.synced(position.0).await
     }
 
-    /// The same for the writes up to a position.
+    pub(crate) fn has_unsynced_writes(&self) -> bool {
+        let position = self.commits.queue().position;
+        !self.commits.watermarks.synced().is_reached(position)
+    }
+
+    /// Waits until the disk has the writes up to a position.
     ///
     /// # Errors
     /// When it may never get them.

@@ -73,6 +73,18 @@ fn a_hung_disk_fails_the_health_checks_until_it_responds() {
     });
     wait_until("the recovery is logged", || server.logged("the disk responds again").len() == 1);
     server.expect_warning("a disk sync has not finished");
+
+    std::fs::write(&hang, "").unwrap();
+    connection.send_frame(write.code().number(), &write.encode());
+    wait_until("the next sync hangs", || server.metric("ombak_store_sync_age_seconds") > 1.0);
+    let stopped = std::thread::scope(|scope| {
+        let stopping = scope.spawn(|| server.ombak(&["stop"]));
+        drop(connection);
+        wait_until("the server gives up its last upload", || !server.logged("may lack the last writes").is_empty());
+        std::fs::remove_file(&hang).unwrap();
+        stopping.join().unwrap()
+    });
+    assert_eq!(stopped.status.code(), Some(3), "{stopped:?}");
 }
 
 /// Starts a server whose log nobody reads yet, and sends requests until it has dropped lines.

@@ -34,7 +34,10 @@ impl Shipper {
 
     /// Describes the writes that the archive cannot restore, if there may be any.
     pub(crate) fn unarchived_writes(&self) -> Option<String> {
-        self.behind_since()?;
+        if !self.is_behind() {
+            // A write that waits for the disk has not reached the backlog yet.
+            return self.store.has_unsynced_writes().then(|| "may lack the last writes".to_owned());
+        }
         let restorable = self.progress().restorable;
         Some(restorable.map_or("may lack writes".to_owned(), |time| format!("lacks the writes after {time}")))
     }

@@ -16,7 +16,7 @@ use crate::support::telemetry::{background, clients};
 
 /// The gauges of pending background work.
 static BACKLOGS: [(&Metric, &str); 7] = [
-    (&metrics::STORE_NEW_RUNS, "flushed runs awaiting compaction"),
+    (&metrics::STORE_NEW_RUNS, "runs of new tables awaiting compaction"),
     (&metrics::STORE_SWEEPS_PENDING, "large removals"),
     (&metrics::STORE_CLEANUPS_PENDING, "objects awaiting a tombstone cleanup"),
     (&metrics::TOMBSTONES_WAITING, "tombstones awaiting removal"),
