@@ -20,6 +20,7 @@ pub mod telemetry;
 pub(crate) mod test_sizes;
 pub(crate) mod text_file;
 pub mod tls;
+pub(crate) mod units;
 pub(crate) mod wall_clock;
 
 pub(crate) use self::aliases::aliases;

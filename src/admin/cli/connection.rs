@@ -9,11 +9,12 @@ use zeroize::Zeroizing;
 
 use super::CliError;
 use super::listeners::{Listener, connectable};
-use crate::admin::config::{Config, Effective, MapOpLayout, OFF, Settings, parse_duration};
+use crate::admin::config::{Config, Effective, MapOpLayout, OFF, Settings};
 use crate::admin::control::TIMEOUT_DEFAULT;
 use crate::api::pbc::client::{Client, ClientError, Entry, Login, with_timeout};
 use crate::support::text_file;
 use crate::support::tls::{TlsClient, TlsClientFiles};
+use crate::support::units::parse_duration;
 
 /// The server that a command talks to.
 #[derive(Debug, Clone, Default, PartialEq, Args)]

@@ -8,9 +8,9 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value as Json, json};
 
-use super::units::{parse_setting_ms, parse_switch};
 use crate::support::sorting::DynSort;
 use crate::support::text_file;
+use crate::support::units::{DURATION_PROPERTIES, parse_setting_ms, parse_switch};
 
 /// The properties that are on or off.
 const SWITCHES: [&str; 9] = [
@@ -24,9 +24,6 @@ const SWITCHES: [&str; 9] = [
     "stat_tracked",
     "write_once",
 ];
-
-/// The properties that take a duration with units.
-const DURATIONS: [&str; 2] = ["expire_after_ms", "changes_retention_ms"];
 
 const FORMS: &str = "must be a table, a list of strings, or a string such as \"carts=set,users=map\"";
 
@@ -99,7 +96,7 @@ fn of_entry((name, value): (String, toml::Value)) -> Result<(String, Json), Stri
             props[switch] = parse_switch(text).map_err(|reason| format!("{switch} of {name:?}: {reason}"))?.into();
         }
     }
-    for property in DURATIONS {
+    for property in DURATION_PROPERTIES {
         if let Some(text) = props[property].as_str() {
             props[property] =
                 parse_setting_ms(property, text).map_err(|reason| format!("{property} of {name:?}: {reason}"))?.into();
@@ -115,11 +112,11 @@ pub(crate) fn with_durations_in_ms(props_json: String) -> Result<String, String>
         props_json.split(&format!("\"{property}\"")).skip(1).any(is_text)
     };
     // Like Riak, the server accepts some invalid JSON.
-    if !DURATIONS.into_iter().any(has_text) {
+    if !DURATION_PROPERTIES.into_iter().any(has_text) {
         return Ok(props_json);
     }
     let mut json: Json = serde_json::from_str(&props_json).map_err(|error| format!("invalid JSON: {error}"))?;
-    for property in DURATIONS {
+    for property in DURATION_PROPERTIES {
         if let Some(text) = json["props"][property].as_str() {
             json["props"][property] =
                 parse_setting_ms(property, text).map_err(|reason| format!("{property}: {reason}"))?.into();

@@ -15,7 +15,6 @@ mod layers;
 mod normalize;
 mod proxies;
 mod riak;
-mod units;
 mod values;
 
 use std::fmt::Write as _;
@@ -36,7 +35,6 @@ pub(crate) use self::group::parse_partitions;
 pub use self::keys::{Config, ExtraConfig, key_docs};
 pub use self::layers::{ENV_PREFIX, FILE_NAME_DEFAULT, Flags, Sources};
 pub(crate) use self::riak::convert_riak_conf;
-pub(crate) use self::units::{parse_duration, parse_duration_in, parse_size};
 pub use self::values::{
     ConditionScope, DeleteMode, Durability, LogFormat, MapOpLayout, OFF, PasswordHash, Replicas, StoreKind,
     WritingDatacenters, keyspace_by_n_val,

@@ -4,8 +4,8 @@ use figment::value::{Num, Value};
 use tracing::level_filters::LevelFilter;
 
 use super::layers::Sources;
-use super::units::{parse_setting_ms, parse_size, parse_switch};
 use super::values::OFF;
+use crate::support::units::{parse_setting_ms, parse_size, parse_switch};
 
 /// The keys whose values are fixed words, which count in any case.
 const WORD_KEYS: [&str; 14] = [

@@ -5,7 +5,7 @@ use std::fmt;
 use serde::de::{self, Deserializer, Visitor};
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::units::parse_duration_in;
+use crate::support::units::parse_duration_in;
 
 /// The value that switches a listener off, in place of its address.
 pub const OFF: &str = "off";

@@ -13,7 +13,7 @@ use super::output::{Output, interrupted};
 use super::staleness::{warn_if_behind, warn_if_server_is_stale, warn_if_stale};
 use super::{checkpoint, terminal};
 use crate::admin::cli::{CliError, Outcome};
-use crate::admin::config::{Config, StoreKind, parse_size};
+use crate::admin::config::{Config, StoreKind};
 use crate::admin::control::{ControlError, RemoteBackup};
 use crate::admin::server::cassandra::connect_to_complete;
 use crate::backup::dump::{Backup, BlockWriter, Chunk, Progress, note_backup};
@@ -22,6 +22,7 @@ use crate::store::{Store, StoreBase};
 use crate::support::budget::Allowance;
 use crate::support::spill::Spill;
 use crate::support::telemetry::task::spawn_blocking;
+use crate::support::units::parse_size;
 
 /// The arguments of `ombak backup`.
 #[derive(Debug, Args)]

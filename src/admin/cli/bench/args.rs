@@ -7,7 +7,7 @@ use clap::{Args, ValueEnum};
 use super::numbers::{EachOnce, NUMBERS};
 use crate::admin::cli::CliError;
 use crate::admin::cli::connection::ServerArgs;
-use crate::admin::config::{parse_duration_in, parse_size};
+use crate::support::units::{parse_duration_in, parse_size};
 
 /// One update stores all members of a set that is to be fetched.
 const STORED_MEMBERS_MAX: u64 = 100_000;

@@ -10,8 +10,8 @@ use super::keys::{Rule, counterpart};
 use crate::admin::config::check::OBJECT_BYTES_MAX;
 use crate::admin::config::keys::SECTION;
 use crate::admin::config::layers::{Layer, LayerSource, to_dict};
-use crate::admin::config::units::{parse_duration_in, parse_size, parse_switch, refuse_ambiguous_unit};
 use crate::admin::config::{ConfigError, OFF, Settings, Sources};
+use crate::support::units::{parse_duration_in, parse_size, parse_switch, refuse_ambiguous_unit};
 
 /// The backends of Riak: the beginning of their keys, and their name in `storage_backend`.
 const BACKENDS: [(&str, &str); 3] = [("bitcask.", "bitcask"), ("leveldb.", "leveldb"), ("memory_backend.", "memory")];

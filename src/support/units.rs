@@ -1,8 +1,11 @@
-//! Parses sizes, durations and switches as people write them, for keys and for flags.
+//! Parses sizes, durations and switches as people write them, for configuration keys, flags and bucket properties.
 
 use std::time::Duration;
 
 use clap::builder::{BoolishValueParser, TypedValueParser};
+
+/// The bucket properties that accept a duration with units.
+pub(crate) const DURATION_PROPERTIES: [&str; 2] = ["expire_after_ms", "changes_retention_ms"];
 
 const UNITS: &str = "The units are ms, s, m (minutes), h, d, w, months and y";
 
@@ -37,7 +40,7 @@ pub(crate) fn parse_duration_in(text: &str, unit: &str) -> Result<u64, String> {
 
 /// Parses the value of a key or property in milliseconds. If the setting decides how long data is kept, `M` is refused:
 /// reading months as minutes would delete the data.
-pub(super) fn parse_setting_ms(name: &str, text: &str) -> Result<u64, String> {
+pub(crate) fn parse_setting_ms(name: &str, text: &str) -> Result<u64, String> {
     let ms = parse_duration_in(text, "ms")?;
     if name.contains("expire") || name.contains("retention") {
         refuse_ambiguous_unit(text)?;
@@ -45,7 +48,7 @@ pub(super) fn parse_setting_ms(name: &str, text: &str) -> Result<u64, String> {
     Ok(ms)
 }
 
-pub(super) fn refuse_ambiguous_unit(text: &str) -> Result<(), String> {
+pub(crate) fn refuse_ambiguous_unit(text: &str) -> Result<(), String> {
     let with = |unit: &str| -> String {
         let parts = text.as_bytes().chunk_by(|a, b| a.is_ascii_alphabetic() == b.is_ascii_alphabetic());
         parts.map(|part| if part == b"M" { unit.into() } else { String::from_utf8_lossy(part) }).collect()
@@ -59,7 +62,7 @@ pub(super) fn refuse_ambiguous_unit(text: &str) -> Result<(), String> {
 }
 
 /// Parses `on`, `true`, `yes`, `1` and their opposites, in any case.
-pub(super) fn parse_switch(text: &str) -> Result<bool, String> {
+pub(crate) fn parse_switch(text: &str) -> Result<bool, String> {
     let switch = BoolishValueParser::new().parse_ref(&clap::Command::default(), None, text.trim().as_ref());
     switch.map_err(|_| format!("{text:?} is neither on (true, yes, 1) nor off (false, no, 0)"))
 }
