@@ -11,7 +11,7 @@ use super::login::{CHALLENGE, NoLogin};
 use super::response::{self, Response, set};
 use crate::api::json::error::{Fault, OperationError};
 use crate::api::json::shape::Mismatch;
-use crate::api::riak::{FAILURES_SHOWN_MAX, Off, applied_but};
+use crate::api::riak::{FAILURES_SHOWN_MAX, Off, applied_but, props_reasons};
 use crate::domain::datatype::UpdateError;
 use crate::domain::datatype::condition::ConditionError;
 use crate::domain::idempotency::KeyError;
@@ -154,6 +154,7 @@ impl Problem {
             EngineError::ValueTooLarge => {
                 return worded(Code::TOO_LARGE, &format_args!("{error}: read the object in parts"));
             }
+            EngineError::Props(error) => return worded(Code::INVALID, &props_reasons(error).join("; ")),
             EngineError::NoSuchType => Code::NO_SUCH_TYPE,
             EngineError::UpdateLimit(_)
             | EngineError::KeyTooLarge { .. }
@@ -166,7 +167,7 @@ impl Problem {
             | EngineError::ConsistentUnavailable
             | EngineError::MustAllowMult => Code::CONFLICT,
             EngineError::NoDataType | EngineError::DataTypeMismatch { .. } => Code::WRONG_TYPE,
-            EngineError::Context(_) | EngineError::TooManyActors(_) | EngineError::Props(_) => Code::INVALID,
+            EngineError::Context(_) | EngineError::TooManyActors(_) => Code::INVALID,
             EngineError::Store(error)
                 if Cause::of(error) == Some(Cause::RefusedBefore { fault: RefusedFor::NotPresent }) =>
             {
@@ -222,6 +223,15 @@ impl From<SearchError> for Problem {
         let code = match &error {
             SearchError::Engine(error) => return Self::of_engine(error),
             SearchError::NoIndex => Code::NO_SUCH_INDEX,
+            SearchError::Attached(buckets) => {
+                let shown = buckets.iter().take(FAILURES_SHOWN_MAX);
+                let names: Vec<_> =
+                    shown.map(|name| format!("{}/{}", quoted(&name.bucket_type), quoted(&name.bucket))).collect();
+                let advice = "set search_index to \"_dont_index_\" on";
+                return Self::new(Code::CONFLICT, format_args!("{error}: {advice} {}", names.join(", ")));
+            }
+            SearchError::Limit(_) => Code::OVER_LIMIT,
+            SearchError::NotCreatedInTime(_) => Code::UNCERTAIN,
             SearchError::Unavailable(_) | SearchError::Query(IndexError::TooSlow) => Code::UNAVAILABLE,
             SearchError::Query(IndexError::TooLarge(_)) => Code::TOO_LARGE,
             SearchError::Query(IndexError::Query(error)) => return Self::new(Code::INVALID, error.without_class()),

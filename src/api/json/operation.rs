@@ -69,13 +69,18 @@ impl Parser {
 
     /// Parses JSON, and takes its member `context` out.
     pub(crate) fn term_and_context(&self, text: &str, keeps_floats: bool) -> Result<(Term, Option<Bytes>)> {
+        let mut term = self.term(text, keeps_floats)?;
+        let context = take_context(&mut term)?;
+        Ok((term, context))
+    }
+
+    pub(crate) fn term(&self, text: &str, keeps_floats: bool) -> Result<Term> {
         let parse = if keeps_floats { json::parse_keeping_floats } else { json::parse };
-        let mut term = parse(text.as_bytes(), self.terms_max).map_err(|error| match error {
+        let term = parse(text.as_bytes(), self.terms_max).map_err(|error| match error {
             json::ParseError::TooMany { .. } if self.is_extended() => Fault::TooMany(self.terms_max),
             error => Fault::Syntax(error.to_string()),
         })?;
-        let context = take_context(&mut term)?;
-        Ok((term, context))
+        Ok(term)
     }
 
     fn is_extended(&self) -> bool {

@@ -56,6 +56,10 @@ pub(crate) fn props_reasons(error: &PropsError) -> Vec<String> {
         Reason::Atom("not_integer") => format!("{} must be an integer", error.property),
         Reason::Atom("not_boolean") => format!("{} should be \"true\" or \"false\"", error.property),
         Reason::Atom("not_valid_quorum") => format!("{} must be an integer or (one|quorum|all)", error.property),
+        Reason::Atom("unknown_property") => {
+            let hint = Property::nearest_name(&error.property).map(|name| format!(" (did you mean {name}?)"));
+            format!("{}: unknown_property{}", error.property, hint.unwrap_or_default())
+        }
         Reason::Atom(other) => format!("{}: {other}", error.property),
         Reason::Text(text) => text.clone(),
     };

@@ -2,7 +2,7 @@
 
 use crate::domain::search::attached_text;
 use crate::search::SearchError;
-use crate::security::Place;
+use crate::security::{Access, Permission, Place};
 use crate::support::erlang::print::{binary, text};
 
 /// Where `search.admin` is needed.
@@ -12,6 +12,12 @@ pub(crate) const SCHEMAS: Place<'static> = Place::Type(b"schema");
 /// Where `search.query` is needed.
 pub(crate) fn index_place(index: &[u8]) -> Place<'_> {
     Place::Bucket(b"index", index)
+}
+
+/// Whether a user may know that an index exists.
+pub(crate) fn may_see_index(access: &Access, index: &[u8]) -> bool {
+    access.require(Permission::SEARCH_ADMIN, INDEXES).is_ok()
+        || access.require(Permission::SEARCH_QUERY, index_place(index)).is_ok()
 }
 
 /// The text of an error about the index or schema `name`, as far as both front ends agree on it.

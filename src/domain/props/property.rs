@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::error::PropertyError;
-use super::{AAE_TREE_EXCLUDE, CHANGES_RETENTION_MS, EXPIRE_AFTER_MS, EXPIRE_AT_FIELD};
+use super::{AAE_TREE_EXCLUDE, BucketProps, CHANGES_RETENTION_MS, EXPIRE_AFTER_MS, EXPIRE_AT_FIELD};
 use crate::domain::quorum::Quorum;
 
 /// One property's new value.
@@ -51,6 +51,13 @@ pub enum Property {
 /// The approximate memory for a property or a hook, without its texts, in bytes.
 const OVERHEAD_BYTES: usize = 64;
 
+/// The known properties that are stored as [`Property::Other`].
+const KNOWN_OTHERS: [&str; 4] = [EXPIRE_AFTER_MS, EXPIRE_AT_FIELD, CHANGES_RETENTION_MS, AAE_TREE_EXCLUDE];
+
+/// The remaining properties that have no value in the default type.
+const WITHOUT_DEFAULT: [&str; 7] =
+    ["backend", "search", "search_index", "datatype", "consistent", "hll_precision", "stat_tracked"];
+
 impl Property {
     /// Its approximate memory, in bytes.
     pub(super) fn size_bytes(&self) -> usize {
@@ -71,8 +78,16 @@ impl Property {
 
     /// Whether Ombak does not know it, so that it has no effect.
     pub(crate) fn is_unknown(&self) -> bool {
-        let known = [EXPIRE_AFTER_MS, EXPIRE_AT_FIELD, CHANGES_RETENTION_MS, AAE_TREE_EXCLUDE];
-        matches!(self, Self::Other(name, _) if !known.contains(&&name[..]))
+        matches!(self, Self::Other(name, _) if !KNOWN_OTHERS.contains(&&name[..]))
+    }
+
+    /// The known property whose name is most similar to `name`, unless all names are very different.
+    pub(crate) fn nearest_name(name: &str) -> Option<String> {
+        let defaults = BucketProps::of_default_type(1).properties();
+        let known = defaults.iter().map(Self::name).chain(WITHOUT_DEFAULT).chain(KNOWN_OTHERS);
+        let scored = known.map(|known| (strsim::sorensen_dice(name, known), known));
+        let (similarity, nearest) = scored.max_by(|a, b| a.0.total_cmp(&b.0))?;
+        (similarity >= 0.4).then(|| nearest.to_owned())
     }
 
     /// Its name.

@@ -400,6 +400,11 @@ impl Buckets {
         .await
     }
 
+    /// Fails if this server rejects client writes, for example because it is a standby.
+    pub(crate) fn check_writable(&self) -> Result<(), EngineError> {
+        Ok(self.shared.store.abilities().fence.map_or(Ok(()), |fence| fence.enter().map(drop))?)
+    }
+
     /// Removes the properties of a bucket, so that it has those of its type again. The bucket and its type need not
     /// exist.
     ///

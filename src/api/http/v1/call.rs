@@ -15,13 +15,20 @@ use crate::api::http::completion::Completion;
 use crate::api::http::exchange::Exchange;
 use crate::api::http::problem::{Code, Problem};
 use crate::api::http::response::{self, JSON, Response};
+use crate::api::json::operation::Parser;
+use crate::api::json::raw::Raw;
 use crate::api::riak::ServiceOptions;
+use crate::api::riak::search::INDEXES;
 use crate::domain::key::ObjectName;
 use crate::engine::{Engine, Guarantees, WatchOptions};
 use crate::search::Search;
 use crate::security::{Access, Permission, Place};
+use crate::support::erlang::Term;
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::report::Report;
+
+/// The largest number of values and names in a body with bucket properties or the options of an index.
+const SETTINGS_TERMS_MAX: usize = 10_000;
 
 /// What all requests share.
 pub(in crate::api::http) struct Shared {
@@ -32,6 +39,13 @@ pub(in crate::api::http) struct Shared {
     pub(in crate::api::http) search: Option<Search>,
     pub(in crate::api::http) watches: WatchOptions,
     pub(in crate::api::http) feed_turns: FeedTurns,
+}
+
+impl Shared {
+    pub(super) fn search(&self) -> Result<&Search, Problem> {
+        let disabled = || Problem::new(Code::DISABLED, "search is disabled: see the `search` configuration key");
+        self.search.as_ref().ok_or_else(disabled)
+    }
 }
 
 pub(in crate::api::http) struct V1 {
@@ -59,10 +73,34 @@ pub(super) struct Call<'a, 'b> {
 
 impl Call<'_, '_> {
     pub(super) async fn json_body(&mut self) -> Result<Bytes, Problem> {
-        if !self.exchange.head.media_type().is_some_and(|media_type| media_type.eq_ignore_ascii_case(JSON)) {
-            return Err(Problem::new(Code::NOT_JSON, "the request needs the header Content-Type: application/json"));
-        }
+        self.require_json()?;
         Ok(without_bom(self.exchange.body().await?)?)
+    }
+
+    /// Parses the body of a request that changes settings. Returns `None` if the body is empty.
+    pub(super) async fn settings(&mut self) -> Result<Option<Term>, Problem> {
+        let body = without_bom(self.exchange.body().await?)?;
+        if body.is_empty() {
+            return Ok(None);
+        }
+        self.require_json()?;
+        let parser = Parser { terms_max: SETTINGS_TERMS_MAX, ..Parser::CLIENT };
+        Raw::new(text(&body)?)?;
+        Ok(Some(parser.term(text(&body)?, false)?))
+    }
+
+    pub(super) async fn refuse_body(&mut self) -> Result<(), Problem> {
+        if self.exchange.body().await?.is_empty() {
+            return Ok(());
+        }
+        Err(Problem::new(Code::MALFORMED, "this request must not have a body"))
+    }
+
+    fn require_json(&self) -> Result<(), Problem> {
+        if self.exchange.head.media_type().is_some_and(|media_type| media_type.eq_ignore_ascii_case(JSON)) {
+            return Ok(());
+        }
+        Err(Problem::new(Code::NOT_JSON, "the request needs the header Content-Type: application/json"))
     }
 }
 
@@ -80,6 +118,7 @@ pub(super) fn require(access: &Access, need: Need, name: &ObjectName) -> Result<
         Need::OnBucket(permission) => on_bucket(permission),
         // The name of an object has no index.
         Need::OnIndex(permission) => access.require(permission, Place::Any),
+        Need::OnIndexes(permission) => access.require(permission, INDEXES),
         Need::OnAny(permissions) => permissions.iter().try_for_each(|it| access.require(*it, Place::Any)),
         Need::AnyWrite => {
             on_bucket(Permission::PUT).or_else(|denied| on_bucket(Permission::DELETE).map_err(|_| denied))

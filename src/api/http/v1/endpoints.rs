@@ -19,9 +19,14 @@ pub(super) enum Action {
     Keys,
     Index,
     Changes,
+    SearchIndexes,
     Search,
+    CreateSearchIndex,
+    DeleteSearchIndex,
     SearchProblems,
     Props,
+    SetProps,
+    ResetProps,
     GetMany,
     WriteMany,
     Get,
@@ -45,6 +50,8 @@ pub(super) enum Need {
     OnBucket(Permission),
     /// On a search index.
     OnIndex(Permission),
+    /// On all search indexes.
+    OnIndexes(Permission),
     /// To put or to delete in the bucket. Each item then needs its own.
     AnyWrite,
     /// All of these permissions, granted on `any`.
@@ -70,6 +77,15 @@ pub(super) struct Endpoint {
 }
 
 impl Endpoint {
+    /// Whether it changes bucket properties or search indexes.
+    pub(super) fn configures(&self) -> bool {
+        matches!(
+            self.action,
+            Action::SetProps | Action::ResetProps | Action::CreateSearchIndex | Action::DeleteSearchIndex
+        )
+    }
+
+    /// Whether it writes objects.
     pub(super) fn writes(&self) -> bool {
         matches!(self.action, Action::Put | Action::Update | Action::Delete | Action::WriteMany)
     }
@@ -91,7 +107,7 @@ macro_rules! of_key {
     };
 }
 
-pub(super) static ENDPOINTS: [Endpoint; 23] = [
+pub(super) static ENDPOINTS: [Endpoint; 28] = [
     Endpoint {
         action: Action::Document,
         name: "v1_openapi",
@@ -182,6 +198,17 @@ pub(super) static ENDPOINTS: [Endpoint; 23] = [
         summary: "Read a bucket's change feed; the bucket must have the changes_retention_ms property set",
     },
     Endpoint {
+        action: Action::SearchIndexes,
+        name: "v1_search_indexes",
+        method: Method::GET,
+        path: "/v1/search",
+        need: Need::Login,
+        parameters: &[],
+        body: None,
+        answer: Some("SearchIndexes"),
+        summary: "List the search indexes that the user may query or administer",
+    },
+    Endpoint {
         action: Action::Search,
         name: "v1_search",
         method: Method::GET,
@@ -208,6 +235,28 @@ pub(super) static ENDPOINTS: [Endpoint; 23] = [
         summary: "Query a search index",
     },
     Endpoint {
+        action: Action::CreateSearchIndex,
+        name: "v1_create_search_index",
+        method: Method::PUT,
+        path: "/v1/search/{search_index}",
+        need: Need::OnIndexes(Permission::SEARCH_ADMIN),
+        parameters: &[],
+        body: Some("SearchIndexOptions"),
+        answer: None,
+        summary: "Create a search index, unless an identical one exists",
+    },
+    Endpoint {
+        action: Action::DeleteSearchIndex,
+        name: "v1_delete_search_index",
+        method: Method::DELETE,
+        path: "/v1/search/{search_index}",
+        need: Need::OnIndexes(Permission::SEARCH_ADMIN),
+        parameters: &[],
+        body: None,
+        answer: None,
+        summary: "Delete a search index; its buckets must be detached first",
+    },
+    Endpoint {
         action: Action::SearchProblems,
         name: "v1_search_problems",
         method: Method::GET,
@@ -228,6 +277,28 @@ pub(super) static ENDPOINTS: [Endpoint; 23] = [
         body: None,
         answer: Some("Props"),
         summary: "Read the properties of a bucket",
+    },
+    Endpoint {
+        action: Action::SetProps,
+        name: "v1_set_props",
+        method: Method::PATCH,
+        path: "/v1/types/{type}/buckets/{bucket}/props",
+        need: Need::OnBucket(Permission::SET_BUCKET),
+        parameters: &[],
+        body: Some("PropsChange"),
+        answer: None,
+        summary: "Change the named properties of a bucket",
+    },
+    Endpoint {
+        action: Action::ResetProps,
+        name: "v1_reset_props",
+        method: Method::DELETE,
+        path: "/v1/types/{type}/buckets/{bucket}/props",
+        need: Need::OnBucket(Permission::SET_BUCKET),
+        parameters: &[],
+        body: None,
+        answer: None,
+        summary: "Reset a bucket so that it inherits all properties from its bucket type",
     },
     Endpoint {
         action: Action::GetMany,

@@ -54,6 +54,15 @@ pub(super) fn of_write(head: &Head) -> Result<Guarantees, Problem> {
     Ok(Guarantees { preconditions, idempotency_key: idempotency_key(head, true)?, ..Guarantees::default() })
 }
 
+/// Bucket properties and search indexes have no versions, and changing them twice is harmless.
+pub(super) fn refuse_guarantees(head: &Head) -> Result<(), Problem> {
+    let Guarantees { preconditions, idempotency_key, .. } = of_write(head)?;
+    if preconditions.is_empty() && idempotency_key.is_none() {
+        return Ok(());
+    }
+    Err(Problem::new(Code::MALFORMED, "this route does not support conditional headers or Idempotency-Key"))
+}
+
 /// A weak tag matches nothing here (RFC 9110, 13.1.1).
 pub(super) fn if_match(value: &[u8]) -> Result<Tags, Problem> {
     tags(value, false)

@@ -20,6 +20,7 @@ mod props;
 mod route;
 mod schemas;
 mod search;
+mod search_indexes;
 mod search_problems;
 mod status;
 mod top;
@@ -113,6 +114,11 @@ impl V1 {
             need => require(&access, need, name)?,
         }
         let parameters = Parameters::read(head, endpoint.parameters)?;
+        if endpoint.configures() {
+            headers::refuse_guarantees(head)?;
+            // A standby's settings may be outdated, so it also refuses a request that would change nothing there.
+            self.shared.engine.buckets().check_writable()?;
+        }
         let asked = if endpoint.writes() { headers::of_write(head)? } else { headers::of_read(head) };
         let guarantees = &Guarantees {
             ignores_absent: parameters.ignores_absent,
@@ -145,7 +151,12 @@ impl V1 {
             Action::Changes => Box::pin(changes::changes(call)).await,
             Action::Search => Box::pin(search::search(call)).await,
             Action::SearchProblems => Box::pin(search_problems::list(call)).await,
+            Action::SearchIndexes => search_indexes::list(&call),
+            Action::CreateSearchIndex => Box::pin(search_indexes::create(call)).await,
+            Action::DeleteSearchIndex => Box::pin(search_indexes::delete(call)).await,
             Action::Props => props::props(&call),
+            Action::SetProps => Box::pin(props::set(call)).await,
+            Action::ResetProps => Box::pin(props::reset(call)).await,
             Action::GetMany => Box::pin(batches::get(call)).await,
             Action::WriteMany => Box::pin(batches::write(call)).await,
             Action::Get => objects::get(call).await,

@@ -76,7 +76,10 @@ fn describe(endpoint: &Endpoint) -> Json {
         Need::OnAny(permissions) => {
             format!("{} on any", permissions.iter().map(|it| it.name()).collect::<Vec<_>>().join(" and "))
         }
-        Need::OnType(permission) | Need::OnBucket(permission) | Need::OnIndex(permission) => {
+        Need::OnType(permission)
+        | Need::OnBucket(permission)
+        | Need::OnIndex(permission)
+        | Need::OnIndexes(permission) => {
             format!("the permission {}", permission.name())
         }
     };
@@ -91,7 +94,7 @@ fn describe(endpoint: &Endpoint) -> Json {
         operation["security"] = json!([]);
     }
     if let Some(body) = endpoint.body {
-        let is_required = endpoint.action != Action::Delete;
+        let is_required = !matches!(endpoint.action, Action::Delete | Action::CreateSearchIndex);
         operation["requestBody"] = json!({ "required": is_required, "content": { JSON: { "schema": schema(body) } } });
     }
     operation

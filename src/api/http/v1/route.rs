@@ -73,7 +73,9 @@ impl Route {
             name: ObjectName { bucket, key: named("key") },
             member: named(match endpoint.action {
                 Action::Index => "index",
-                Action::Search | Action::SearchProblems => "search_index",
+                Action::Search | Action::SearchProblems | Action::CreateSearchIndex | Action::DeleteSearchIndex => {
+                    "search_index"
+                }
                 _ => "member",
             }),
         }))

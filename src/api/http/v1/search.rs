@@ -10,7 +10,7 @@ use super::endpoints::READ;
 use super::lists::PAGE_BYTES_MAX;
 use super::parameters::Parameters;
 use super::values::Values;
-use crate::api::http::problem::{Code, Problem};
+use crate::api::http::problem::Problem;
 use crate::api::http::response::{self, Response};
 use crate::api::json::text::push_bytes;
 use crate::domain::key::ObjectName;
@@ -36,10 +36,7 @@ pub(super) async fn ready_search<'a>(
     index: &[u8],
     asked: &Parameters,
 ) -> Result<&'a Search, Problem> {
-    let search = shared
-        .search
-        .as_ref()
-        .ok_or_else(|| Problem::new(Code::DISABLED, "search is disabled: see the `search` configuration key"))?;
+    let search = shared.search()?;
     if asked.is_consistent {
         search.wait_for_writes(index).await?;
     }

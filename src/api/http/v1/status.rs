@@ -6,9 +6,8 @@ use super::call::{Call, answer};
 use super::endpoints::Action;
 use super::route::kind_of;
 use crate::api::http::response::Response;
-use crate::api::riak::search::{INDEXES, index_place};
+use crate::api::riak::search::may_see_index;
 use crate::search::Search;
-use crate::security::Permission;
 use crate::support::door::Door;
 use crate::support::telemetry::health::Notice;
 use crate::support::telemetry::measure::{Measure, Value};
@@ -39,11 +38,7 @@ pub(super) fn status(call: &Call<'_, '_>) -> Response {
 /// Omits the search indexes that the user may neither list nor query.
 fn visible_notices(call: &Call<'_, '_>) -> Vec<Notice> {
     let mut notices = call.api.shared.report.health.notices();
-    if call.access.require(Permission::SEARCH_ADMIN, INDEXES).is_err() {
-        let may_query =
-            |index: &str| call.access.require(Permission::SEARCH_QUERY, index_place(index.as_bytes())).is_ok();
-        notices.retain(|notice| Search::index_of(notice).is_none_or(may_query));
-    }
+    notices.retain(|notice| Search::index_of(notice).is_none_or(|index| may_see_index(&call.access, index.as_bytes())));
     notices
 }
 

@@ -67,6 +67,19 @@ fn put() -> Json {
     })
 }
 
+fn props_change() -> Json {
+    let props = "The properties to change. `expire_after_ms` and `changes_retention_ms` accept milliseconds, or a \
+                 duration such as \"1h\". Unknown names are refused.";
+    let effective = "Read-only. It is accepted if unchanged, so that a client can send back the response to a GET.";
+    let effective = described(effective, or_null(of_type("integer")));
+    let members = json!({
+        "props": described(props, schema("Document")), "expire_after_ms": effective, "changes_retention_ms": effective,
+    });
+    let mut change = object(members, &["expire_after_ms", "changes_retention_ms"]);
+    change["examples"] = json!([{ "props": { "changes_retention_ms": "1h" } }]);
+    change
+}
+
 fn with_context(body: &Json) -> Json {
     extended(body, json!({ "context": schema("Context") }), &["context"])
 }
@@ -124,6 +137,7 @@ fn bodies() -> Named {
         ("IncrementUpdate", with_context(&conditional(&counter("increment")))),
         ("DecrementUpdate", with_context(&conditional(&counter("decrement")))),
         ("Update", described("An operation for the data type of the bucket.", update)),
+        ("PropsChange", props_change()),
         ("Put", with_context(&put())),
         ("Delete", some_of(json!({ "context": schema("Context"), "require": condition_list() }))),
     ]

@@ -1,8 +1,8 @@
-//! The schemas of search results and indexing problems.
+//! The schemas of search indexes, search results and indexing problems.
 
 use serde_json::json;
 
-use super::forms::{Named, all, any_of, described, list, object, of_type, or_null, schema};
+use super::forms::{Named, all, any_of, described, list, object, of_type, or_null, schema, some_of};
 
 pub(super) fn schemas() -> Named {
     let (bytes, text) = (|| schema("Bytes"), || of_type("string"));
@@ -30,7 +30,16 @@ pub(super) fn schemas() -> Named {
         "missing": missing, "incomplete": incomplete, "objects": list(schema("IndexingProblem")),
         "next": described("Pass this value as `after` to get the next page. Null on the last page.", or_null(text())),
     });
+    let options = json!({
+        "schema": described("The name of a schema. The default is `_yz_default`.", or_null(bytes())),
+        "n_val": described("Must equal the `n_val` of the attached buckets. The default is the server's.",
+                           or_null(json!({ "type": "integer", "minimum": 1, "maximum": u32::MAX }))),
+        "name": described("Must equal the name in the URL.", or_null(bytes())),
+    });
     vec![
+        ("SearchIndex", all(json!({ "name": text(), "schema": bytes(), "n_val": count() }))),
+        ("SearchIndexes", all(json!({ "indexes": list(schema("SearchIndex")) }))),
+        ("SearchIndexOptions", some_of(options)),
         ("SearchHit", all(hit)),
         ("SearchWarning", all(json!({ "code": text(), "message": text() }))),
         ("FacetCount", all(json!({ "value": value, "count": count() }))),
