@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::error::{Fault, OperationError};
+use super::literal;
 use super::operation::Parser;
 use super::raw::Raw;
 use super::shape::{self, Mismatch};
@@ -92,11 +93,11 @@ pub(crate) fn parse(parser: &Parser, text: &str) -> Result<(Content, Option<Byte
         |error: Mismatch| Fault::Invalid { kind: "object", excerpt: String::new(), reason: error.to_string() };
     let sibling = Raw::new(text)?;
     let Some(document) = document_in(sibling).map_err(invalid)? else {
-        let (term, context) = parser.term_and_context(text, false)?;
+        let (term, context) = parser.term_and_context(text)?;
         return Ok((read(&term).map_err(invalid)?, context));
     };
     let rest = sibling.without(|name, _| name.is("json") || name.is("value"));
-    let (term, context) = parser.term_and_context(&rest, false)?;
+    let (term, context) = parser.term_and_context(&rest)?;
     let content = read_with(&term, Some(Bytes::copy_from_slice(document.text().as_bytes()))).map_err(invalid)?;
     Ok((Content { content_type: content.content_type.or(Some(MEDIA_TYPE.into())), ..content }, context))
 }
@@ -160,11 +161,7 @@ pub(crate) fn time(term: &Term) -> Result<Duration, Mismatch> {
 }
 
 fn pair(term: &Term) -> Result<(Bytes, Bytes), Mismatch> {
-    let part = |term: &Term| match term {
-        Term::Integer(number) => Ok(number.to_string().into()),
-        term => shape::bytes(term),
-    };
-    let [name, value] = shape::list(term, part)?.try_into().map_err(|_| "must be [NAME, VALUE]")?;
+    let [name, value] = shape::list(term, literal::scalar)?.try_into().map_err(|_| "must be [NAME, VALUE]")?;
     Ok((name, value))
 }
 

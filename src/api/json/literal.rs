@@ -18,7 +18,6 @@ pub(crate) fn number<T: FromStr>(text: &[u8]) -> Option<T> {
 pub(crate) fn counter(term: &Term) -> Result<i64, Mismatch> {
     let value = match term {
         Term::Binary(digits) => number(digits),
-        Term::Atom(text) => number(text).and_then(|float| shape::integer(&Term::Float(float)).ok()),
         _ => shape::integer(term).ok(),
     };
     Ok(value.ok_or("must be a 64-bit integer")?)

@@ -54,7 +54,7 @@ impl Parser {
             // Riak's reader overlooks some mistakes, such as unknown escapes.
             Raw::new(text)?;
         }
-        self.term_and_context(text, self.is_extended())
+        self.term_and_context(text)
     }
 
     pub(super) fn operation(&self, data_type: DataType, term: &Term) -> Result<Operation> {
@@ -68,8 +68,8 @@ impl Parser {
     }
 
     /// Parses JSON, and takes its member `context` out.
-    pub(crate) fn term_and_context(&self, text: &str, keeps_floats: bool) -> Result<(Term, Option<Bytes>)> {
-        let mut term = self.term(text, keeps_floats)?;
+    pub(crate) fn term_and_context(&self, text: &str) -> Result<(Term, Option<Bytes>)> {
+        let mut term = self.term(text, self.is_extended())?;
         let context = take_context(&mut term)?;
         Ok((term, context))
     }

@@ -74,6 +74,8 @@ pub(crate) fn integer(term: &Term) -> Result<i64, Mismatch> {
     let number = match *term {
         Term::Integer(number) => i64::try_from(number).ok(),
         Term::Float(number) => whole_number(number),
+        // Parsers that preserve the digits of a fraction return it as an atom.
+        Term::Atom(ref text) => str::from_utf8(text).ok().and_then(|text| whole_number(text.parse().ok()?)),
         _ => None,
     };
     Ok(number.ok_or("must be a 64-bit integer, without quotes")?)

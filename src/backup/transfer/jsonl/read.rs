@@ -11,7 +11,7 @@ use crate::domain::datatype::{DataType, Operation};
 use crate::domain::hll::{Form, Registers};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::replacement::Replacement;
-use crate::support::erlang::Term;
+use crate::support::erlang::{Term, json};
 
 /// The longest line, in bytes.
 pub(crate) const LINE_BYTES_MAX: usize = 512 * 1024 * 1024;
@@ -37,7 +37,9 @@ pub(crate) fn parse(line: &[u8]) -> Result<Replacement, Mismatch> {
         true => "ends too early: the file is truncated, or the object spans several lines".to_owned(),
         false => format!("is not JSON: {}", error.to_string().replace("line 1 ", "")),
     })?;
-    let term = values::parse(line, TERMS_MAX).map_err(|error| format!("cannot be read: {error}"))?;
+    // Fractions keep their digits, so a register stores `1.50` unchanged.
+    let term =
+        json::parse_counting_all_keeping_floats(line, TERMS_MAX).map_err(|error| format!("cannot be read: {error}"))?;
     let (mut bucket_type, mut bucket, mut key, mut siblings) = (None, None, None, Vec::new());
     let (mut data_type, mut value, mut registers, mut is_continued) = (None, None, None, false);
     let mut updated = None;

@@ -1,33 +1,12 @@
-//! Reads the numbers and siblings of a line, in every form that `/v1` accepts.
+//! Reads the siblings of a line, in every form that `/v1` accepts.
 
 use crate::api::json::content;
-use crate::api::json::literal::number;
 use crate::api::json::operation::Parser;
 use crate::api::json::raw::Raw;
 use crate::api::json::shape::{self, Mismatch};
 use crate::domain::content::Content;
 use crate::support::erlang::Term;
-use crate::support::erlang::json::{self, Object, ParseError};
-
-/// Parses a line. Floats inside a `value` stay atoms with their original text, so a register stores `1.50` unchanged.
-pub(super) fn parse(line: &[u8], terms_max: usize) -> Result<Term, ParseError> {
-    let mut term = json::parse_counting_all_keeping_floats(line, terms_max)?;
-    convert_floats(&mut term);
-    Ok(term)
-}
-
-fn convert_floats(term: &mut Term) {
-    match term {
-        Term::Tuple(member) if member.first().and_then(Term::as_binary).is_some_and(|name| name == "value") => {}
-        Term::Tuple(parts) | Term::List(parts) => parts.iter_mut().for_each(convert_floats),
-        Term::Atom(text) => {
-            if let Some(float) = number(text) {
-                *term = Term::Float(float);
-            }
-        }
-        _ => {}
-    }
-}
+use crate::support::erlang::json::Object;
 
 /// Reads `term`, the parsed `siblings` of `line`. JSON documents are copied from the line, to preserve their bytes.
 pub(super) fn siblings(term: &Term, line: &[u8]) -> Result<Vec<Content>, Mismatch> {

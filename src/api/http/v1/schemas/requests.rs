@@ -35,7 +35,7 @@ fn map() -> Json {
 
 fn put() -> Json {
     let bytes = || schema("Bytes");
-    let pairs = || or_null(list(tuple(any_of([bytes(), of_type("integer")]), 2)));
+    let pairs = || or_null(list(tuple(schema("Scalar"), 2)));
     let ignored = || {
         described(
             "This field is ignored. It is accepted so that a client can read a sibling and write it back unchanged.",
