@@ -59,7 +59,8 @@ fn an_expired_map_disappears_from_every_kind_of_read() {
         if name == "kept" {
             continue;
         }
-        client.write("POST", &format!("{path}?return_body=true"), until(PAST));
+        let expired = client.text("POST", &format!("{path}?return_body=true"), &until(PAST).to_string());
+        assert_eq!(expired, (200, "{\"type\":null}\n".to_owned()));
         watcher.until(|state| state["type"].is_null());
         for part in ["", "/value", "/fields", "/count", "/members?field=s_set"] {
             assert_eq!(client.refused("GET", &format!("{path}{part}"), ""), "404 not_found", "{name}{part}");

@@ -64,7 +64,7 @@ async function idempotencyKey() {
     const params = { path: { type: "counters", bucket, key: "once" }, query: { return_body: true }, header: { "Idempotency-Key": "order-1" } };
     for (let tries = 0; tries < 2; tries++) {
         const { data } = await client.POST(KEY, { params, body: { increment: 5 } });
-        assert(data?.type === "counter");
+        assert(data && "value" in data && data.type === "counter");
         assert.equal(BigInt(data.value), 5n);
     }
 }

@@ -341,7 +341,7 @@ pub(super) static ENDPOINTS: [Endpoint; 28] = [
         need: Need::OnBucket(Permission::PUT),
         parameters: &[ReturnBody, Final, Documents],
         body: Some("Put"),
-        answer: Some("Object"),
+        answer: Some("WrittenObject"),
         summary: "Store a plain value or replace a map; send the context from an earlier read to replace what was read",
     },
     Endpoint {
@@ -352,7 +352,7 @@ pub(super) static ENDPOINTS: [Endpoint; 28] = [
         need: Need::OnBucket(Permission::PUT),
         parameters: &[ReturnBody, IgnoreAbsent, Final],
         body: Some("Update"),
-        answer: Some("Object"),
+        answer: Some("WrittenObject"),
         summary: "Update a counter, set, gset, hll or map",
     },
     Endpoint {

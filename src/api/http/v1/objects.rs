@@ -3,8 +3,9 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use hyper::StatusCode;
+use serde_json::json;
 
-use super::call::{Call, require};
+use super::call::{Call, answer, require};
 use super::endpoints::READ;
 use super::headers::{not_modified, tagged};
 use super::schemas::PLAIN;
@@ -111,7 +112,7 @@ async fn write(write: Write, mut call: Call<'_, '_>) -> Result<Response, Problem
     }
     match read(Call { guarantees: &Guarantees::default(), ..call }, updated).await {
         // The write has succeeded, even if the object has expired or was deleted since.
-        Err(gone) if gone.status() == StatusCode::NOT_FOUND => Ok(response::empty(StatusCode::NO_CONTENT)),
+        Err(gone) if gone.status() == StatusCode::NOT_FOUND => Ok(answer(&json!({ "type": null }))),
         read => read,
     }
 }

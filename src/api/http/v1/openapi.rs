@@ -156,6 +156,11 @@ fn responses(endpoint: &Endpoint) -> Json {
     if endpoint.answer == Some("Object") {
         responses["200"]["headers"] = etag.clone();
     }
+    if endpoint.answer == Some("WrittenObject") {
+        responses["200"]["headers"] = etag.clone();
+        // A missing object has no tag.
+        responses["200"]["headers"]["ETag"]["required"] = false.into();
+    }
     if endpoint.is_of_object() && !endpoint.writes() {
         responses["304"] = json!({ "description": "The object matches If-None-Match.", "headers": etag });
     }

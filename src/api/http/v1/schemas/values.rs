@@ -118,10 +118,12 @@ fn objects() -> Named {
     let changes = union_of("Change", "A key that may have changed. Includes the object if `values=true`.", changes);
     let objects = whole.into_iter().map(|(name, _, object)| (name, object)).collect();
     let types = [&DataType::ALL.map(DataType::name)[..], &[PLAIN]].concat();
+    let written = "The object after a write. `type` is null if the object has expired or was deleted.";
     let states = vec![
         ("ObjectType", json!({ "enum": types })),
         ("LargeObject", large),
         ("MissingObject", missing),
+        ("WrittenObject", described(written, any_of(["Object", "MissingObject"].map(schema)))),
         ("State", any_of(["Object", "LargeObject", "MissingObject"].map(schema))),
     ];
     [
