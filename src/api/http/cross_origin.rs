@@ -11,6 +11,7 @@ use hyper::{Method, StatusCode, Uri};
 use super::error::HttpError;
 use super::request::Head;
 use super::response::{self, Response};
+use crate::support::telemetry::refused;
 
 /// Allows every origin or host in the lists of the configuration.
 const ANY: &str = "*";
@@ -65,6 +66,16 @@ fn authority(head: &Head) -> Option<Authority> {
     }
 }
 
+/// Browsers hide the response from the page, so its developer can only find the reason in the log. `url` is the page's
+/// origin or URL. Its path and query may contain secrets, and are not logged.
+fn log_refused(head: &Head, url: Option<&str>) {
+    let origin = url.and_then(Origin::of).map(|Origin { is_secure, host, port }| {
+        format!("{}://{}:{port}", if is_secure { "https" } else { "http" }, refused::shortened(&host))
+    });
+    let reason = format!("the origin {} is not in http_allowed_origins", origin.as_deref().unwrap_or("null"));
+    refused::connection(head.caller.door.name(), head.caller.peer, &reason);
+}
+
 impl Guests {
     /// Checks that the request has a name of this server.
     ///
@@ -99,7 +110,11 @@ impl Guests {
         let is_stranger = from.is_some_and(|from| !is_welcome(from))
             // Another site may have redirected a page of this server to this request.
             || header("sec-fetch-site") == Some("cross-site") && !self.has_listed(from.unwrap_or_default());
-        if is_stranger { Err(HttpError::Stranger) } else { Ok(()) }
+        if is_stranger {
+            log_refused(head, from);
+            return Err(HttpError::Stranger);
+        }
+        Ok(())
     }
 
     /// Whether an origin is in the list. `url` is this origin, or the URL of one of its pages.
@@ -115,8 +130,12 @@ impl Guests {
 
     /// The answer to a preflight request, in which a browser asks whether a page of a listed origin may send a request.
     pub(super) fn preflight(&self, head: &Head) -> Option<Response> {
-        let method = head.headers.get("access-control-request-method")?;
-        self.listed_origin(head).filter(|_| head.method == Method::OPTIONS)?;
+        let method = head.headers.get("access-control-request-method").filter(|_| head.method == Method::OPTIONS)?;
+        if self.listed_origin(head).is_none() {
+            // The browser will not send the request itself, so it never reaches `check_origin`.
+            log_refused(head, head.text("origin").as_deref());
+            return None;
+        }
         let mut response = response::empty(StatusCode::NO_CONTENT);
         let headers = response.headers_mut();
         headers.insert("access-control-allow-methods", method.clone());

@@ -91,6 +91,6 @@ pub(crate) fn throttled(address: IpAddr, user: &str) {
     }
 }
 
-fn shortened(name: &str) -> &str {
+pub(crate) fn shortened(name: &str) -> &str {
     &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
 }
