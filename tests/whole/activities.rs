@@ -125,7 +125,10 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
         entry("watches", Job(job(2000, watches::watch)), "GET KEY/watch, ombak watch"),
         entry("changes", Job(job(0, changes::mirror)), "GET /v1/types/{type}/buckets/{bucket}/changes, ombak changes"),
         entry("search", Job(job(0, search::search)), "route search query, route search index, GET /v1/search/{search_index}/problems"),
-        entry("search-indexes", Job(job(2000, search::come_and_go)), "ombak search, route search schema, GET /v1/search/{search_index}"),
+        entry("search-indexes", Job(job(2000, search::come_and_go)),
+            "ombak search, route search schema, GET /v1/search, GET /v1/search/{search_index}, \
+             PUT /v1/search/{search_index}, DELETE /v1/search/{search_index}, \
+             PATCH /v1/types/{type}/buckets/{bucket}/props, DELETE /v1/types/{type}/buckets/{bucket}/props"),
         entry("monitors", Job(job(2000, monitors::monitor)), "ombak monitor, ombak pbc encode, ombak pbc decode, ombak pbc call"),
         entry("top", Job(job(2000, monitors::top)), "ombak top, GET /v1/top"),
         entry("properties", Job(job(1000, properties::change)),

@@ -21,6 +21,13 @@ fn expect_writes_refused(server: &Server, reason: &str) {
     }
     let refusal = v1::Client::of(server).text("POST", &v1::key("counters", "c"), "1");
     assert!(refusal.0 == 503 && refusal.1.contains(reason), "{refusal:?}");
+    let props = "/v1/types/maps/buckets/b/props";
+    let index = "/v1/search/none";
+    for (method, path, body) in
+        [("PATCH", props, r#"{"props":{"r":1}}"#), ("DELETE", props, ""), ("PUT", index, ""), ("DELETE", index, "")]
+    {
+        assert_eq!(v1::Client::of(server).refused(method, path, body), "503 unavailable", "{method} {path}");
+    }
     for command in
         [&["bucket-type", "create", "new"][..], &["security", "add-user", "eve"], &["map", "put", "m", "k", "x"]]
     {

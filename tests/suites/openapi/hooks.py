@@ -88,5 +88,5 @@ def is_expected(failure, case, response):
     if isinstance(failure, AcceptedNegativeData):
         # This refuses a batch with too many items.
         return status == 413
-    # The object of a watch need not exist.
-    return isinstance(failure, UseAfterFree) and name_of(case) == "watch"
+    # The object of a watch need not exist, and a bucket still has properties after a reset.
+    return isinstance(failure, UseAfterFree) and name_of(case) in ("watch", "props", "set_props", "reset_props")

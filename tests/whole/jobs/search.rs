@@ -132,5 +132,20 @@ pub fn come_and_go(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     assert!(!String::from_utf8_lossy(&place.run(&["search", "problems", name])?).contains("sets/"));
     place.run(&["search", "delete", name, bucket])?;
     assert!(!String::from_utf8_lossy(&round.hop(place).run(&["search", "list"])?).contains(name));
+    set_up_through_v1(round, place, name)
+}
+
+/// Indexes the same bucket again, with the routes of `/v1` instead of commands.
+fn set_up_through_v1(round: &Round, place: &Place, name: &str) -> Outcome {
+    let index = &format!("/v1/search/{name}");
+    let props = &format!("/v1/types/sets/buckets/{name}/props");
+    let send =
+        |method: &str, path: &str, body: &str| Http::open(place)?.call(method, path, JSON, body.as_bytes())?.ok();
+    Http::open(&round.hop(place))?.call("PUT", index, JSON, b"")?.ok()?;
+    send("PATCH", props, &json!({ "props": { "search_index": name } }).to_string())?;
+    assert_eq!(json::parse(&send("GET", &format!("{index}?q=set:m"), "")?)["total"], 1);
+    send("DELETE", props, "")?;
+    send("DELETE", index, "")?;
+    assert!(!String::from_utf8_lossy(&send("GET", "/v1/search", "")?).contains(name));
     Ok(())
 }

@@ -12,16 +12,19 @@ use crate::http::{ask, curl_trusting, exact_header, expect_status, start_with_ht
 use crate::support::{Server, ombak, text, wait_until};
 use crate::v1::{Client, Watcher, key};
 
-const PERMISSIONS: [&str; 8] = ["query", "index", "get_bucket", "get", "put", "delete", "list_keys", "list_buckets"];
+const PERMISSIONS: [&str; 10] =
+    ["query", "admin", "index", "get_bucket", "set_bucket", "get", "put", "delete", "list_keys", "list_buckets"];
 
 /// The permission of each operation that needs more than a login.
 fn permission_of(operation: &str) -> Option<&str> {
     match operation {
-        "openapi" | "status" | "types" => None,
+        "openapi" | "status" | "types" | "search_indexes" => None,
         "buckets" => Some("list_buckets"),
         "keys" | "changes" => Some("list_keys"),
         "index" => Some("index"),
         "search" | "search_problems" => Some("query"),
+        "create_search_index" | "delete_search_index" => Some("admin"),
+        "set_props" | "reset_props" => Some("set_bucket"),
         "props" => Some("get_bucket"),
         "get" | "get_many" | "value" | "fields" | "members" | "member" | "count" | "watch" => Some("get"),
         "put" | "update" | "write_many" => Some("put"),
@@ -36,6 +39,7 @@ fn operations(server: &Server) -> Vec<[String; 4]> {
     client.write("POST", &key("maps", "k"), json!({ "update": { "s_set": { "add": "m" } } }));
     crate::changes::retain(server, "maps/b", 3_600_000);
     server.printed(&["search", "create", "b", "maps/b"]);
+    server.printed(&["search", "create", "unused"]);
     let mut operations = Vec::new();
     for (path, methods) in client.get("/v1/openapi.json")["paths"].as_object().unwrap() {
         for (method, operation) in methods.as_object().unwrap() {
@@ -44,6 +48,8 @@ fn operations(server: &Server) -> Vec<[String; 4]> {
                 "put" => ("default", "k", "", r#"{"value":"v"}"#),
                 "update" => ("maps", "k", "", "{}"),
                 "delete" => ("maps", "other", "", ""),
+                "set_props" => ("default", "", "", r#"{"props":{"changes_retention_ms":"1h"}}"#),
+                "reset_props" => ("default", "", "", ""),
                 "index" => ("default", "", "?term=1", ""),
                 "get_many" => ("maps", "", "", r#"{"keys":["k"]}"#),
                 "write_many" => ("maps", "", "", r#"{"writes":[{"key":"k","update":{}}]}"#),
@@ -52,22 +58,27 @@ fn operations(server: &Server) -> Vec<[String; 4]> {
                 _ => ("maps", "k", "", ""),
             };
             let path = path.replace("{type}", bucket_type).replace("{bucket}", "b").replace("{key}", key);
+            let index = match name {
+                "create_search_index" => "created",
+                "delete_search_index" => "unused",
+                _ => "b",
+            };
             operations.push([
                 name.into(),
                 method.to_uppercase(),
-                path.replace("{member}", "m").replace("{index}", "n_int").replace("{search_index}", "b") + query,
+                path.replace("{member}", "m").replace("{index}", "n_int").replace("{search_index}", index) + query,
                 body.into(),
             ]);
         }
     }
-    assert_eq!(operations.len(), 23);
+    assert_eq!(operations.len(), 28);
     operations
 }
 
 fn full_name(permission: &str) -> String {
     match permission {
-        "query" => "search.query".into(),
-        "get_bucket" => "riak_core.get_bucket".into(),
+        "query" | "admin" => format!("search.{permission}"),
+        "get_bucket" | "set_bucket" => format!("riak_core.{permission}"),
         _ => format!("riak_kv.{permission}"),
     }
 }
@@ -84,7 +95,7 @@ fn every_route_needs_its_grant_and_no_other() {
     for permission in PERMISSIONS {
         let others: Vec<_> = PERMISSIONS.iter().filter(|other| **other != permission).map(|it| full_name(it)).collect();
         let granted = full_name(permission);
-        let bucket = if permission == "list_buckets" { "" } else { " b" };
+        let bucket = if ["list_buckets", "admin"].contains(&permission) { "" } else { " b" };
         for command in [
             format!("add-user only-{permission}"),
             format!("grant {granted} on maps{bucket} to only-{permission}"),
@@ -302,7 +313,7 @@ fn a_user_who_may_only_write_is_told_to_name_the_data_type() {
 }
 
 #[test]
-fn the_status_shows_only_indexes_that_the_user_may_list_or_query() {
+fn the_status_and_the_list_of_indexes_show_only_indexes_that_the_user_may_list_or_query() {
     let dir = tempfile::tempdir().unwrap();
     let mut server = start_with_https(dir.path());
     for index in ["a", "b"] {
@@ -321,6 +332,9 @@ fn the_status_shows_only_indexes_that_the_user_may_list_or_query() {
         let status = curl_trusting(dir.path(), &["-u", "bob:x", &url]);
         expect_status(200, &status);
         assert_eq!(["search index a", "search index b"].map(|name| status.contains(name)), expected, "{status}");
+        let list = curl_trusting(dir.path(), &["-u", "bob:x", &url.replace("status", "search")]);
+        expect_status(200, &list);
+        assert_eq!([r#""name":"a""#, r#""name":"b""#].map(|name| list.contains(name)), expected, "{list}");
     }
     server.warnings();
 }
@@ -341,4 +355,41 @@ fn browser_credentials_are_allowed_only_for_reads_from_named_origins() {
             }
         }
     }
+}
+
+#[test]
+fn a_listed_origin_may_send_and_read_the_headers_that_clients_need() {
+    let mut server = Server::start_with(&[("OMBAK_HTTP_ALLOWED_ORIGINS", "https://app.example")]);
+    let origin = "Origin: https://app.example";
+    let names = "authorization,content-type,idempotency-key,if-match";
+    for [_, method, path, _] in operations(&server) {
+        let asked_method = format!("Access-Control-Request-Method: {method}");
+        let asked_names = format!("Access-Control-Request-Headers: {names}");
+        let preflight = ask(&server, &format!("OPTIONS {path}"), &[origin, &asked_method, &asked_names], "");
+        expect_status(204, &preflight);
+        assert_eq!(exact_header(&preflight, "Access-Control-Allow-Methods"), method);
+        assert_eq!(exact_header(&preflight, "Access-Control-Allow-Headers"), names);
+    }
+    let read = ask(&server, &format!("GET {}", key("maps", "k")), &[origin], "");
+    assert!(exact_header(&read, "Access-Control-Expose-Headers").contains("ETag"), "{read}");
+
+    security(&server, "enable");
+    let writable = ask(&server, "GET /writez", &[origin, "Sec-Fetch-Site: cross-site"], "");
+    expect_status(200, &writable);
+    assert_eq!(exact_header(&writable, "Access-Control-Allow-Origin"), "https://app.example");
+    server.warnings();
+}
+
+#[test]
+fn a_refused_origin_is_logged_at_a_limited_rate() {
+    let server = Server::start();
+    let preflight = ["Origin: http://localhost:5173", "Access-Control-Request-Method: POST"];
+    for _ in 0..20 {
+        ask(&server, &format!("OPTIONS {}", key("maps", "k")), &preflight, "");
+    }
+    expect_status(403, &ask(&server, "GET /v1/types", &["Referer: http://localhost:3000/page?secret"], ""));
+    let logged = |port: u16| server.logged(&format!("http://localhost:{port} is not in http_allowed_origins")).len();
+    wait_until("the last origin is logged", || logged(3000) == 1);
+    assert!((1..20).contains(&logged(5173)), "{}", server.log());
+    assert!(server.logged("secret").is_empty());
 }

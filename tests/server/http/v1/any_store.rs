@@ -298,3 +298,48 @@ fn a_watcher_learns_of_writes_by_every_front_end_and_of_expiry() {
     server.printed(&["props", "set", "maps/b", r#"{"props":{"expire_after_ms":1}}"#]);
     assert_eq!(watcher.state(), json!({ "type": null }));
 }
+
+#[test]
+fn properties_can_be_changed_sent_back_and_reset() {
+    let server = Server::start();
+    let mut client = Client::of(&server);
+    for bucket_type in ["default", "maps", "hlls"] {
+        let path = &format!("/v1/types/{bucket_type}/buckets/b/props");
+        let inherited = client.get(path);
+        client.write("PATCH", path, json!({ "props": { "expire_after_ms": "1h 30m", "r": "one" } }));
+        client.write("PATCH", path, json!({ "props": { "changes_retention_ms": 60_000 } }));
+        let changed = client.get(path);
+        assert_eq!(changed["expire_after_ms"], 5_400_000);
+        assert_eq!(changed["changes_retention_ms"], 60_000);
+        assert_eq!(changed["props"]["r"], "one");
+        client.write("PATCH", path, changed.clone());
+        assert_eq!(client.get(path), changed);
+        client.write("DELETE", path, Json::Null);
+        assert_eq!(client.get(path), inherited);
+    }
+}
+
+#[test]
+fn a_search_index_can_be_created_attached_and_deleted() {
+    let server = Server::start();
+    let mut client = Client::of(&server);
+    let index = "/v1/search/people";
+    let props = "/v1/types/maps/buckets/b/props";
+    let attach = json!({ "props": { "search_index": "people" } });
+    assert_eq!(client.refused("PATCH", props, &attach), "422 invalid");
+    client.write("PUT", index, Json::Null);
+    let entry = json!({ "name": "people", "schema": "_yz_default", "n_val": 3 });
+    assert_eq!(client.get("/v1/search"), json!({ "indexes": [entry] }));
+    client.write("PUT", index, entry);
+    assert_eq!(client.refused("PUT", index, json!({ "n_val": 2 })), "409 conflict");
+    client.write("PATCH", props, attach);
+    client.write("POST", &key("maps", "k"), json!({ "update": { "name_register": "Ann" } }));
+    assert_eq!(client.get(&format!("{index}?q=name_register:Ann&consistent=true"))["total"], 1);
+
+    let (status, problem) = client.text("DELETE", index, "");
+    assert!(status == 409 && problem.contains("maps/b"), "{problem}");
+    client.write("PATCH", props, json!({ "props": { "search_index": "_dont_index_" } }));
+    client.write("DELETE", index, Json::Null);
+    assert_eq!(client.refused("DELETE", index, ""), "404 no_such_index");
+    assert_eq!(client.get("/v1/search"), json!({ "indexes": [] }));
+}

@@ -142,3 +142,63 @@ fn a_consistent_put_without_a_context_is_told_to_send_one() {
     let read = ask(&server, &format!("GET {path}"), &[], "");
     expect_status(204, &put(&format!("If-Match: {}", exact_header(&read, "Etag"))));
 }
+
+#[test]
+fn mistakes_in_setup_requests_are_refused_and_change_nothing() {
+    let server = Server::start();
+    let mut client = Client::of(&server);
+    let props = "/v1/types/maps/buckets/b/props";
+    let index = "/v1/search/i";
+    let before = client.get(props);
+    for (method, path, body, expected, detail) in [
+        ("PATCH", props, r#"{"props":{"r":1,"expire_after":"1h"}}"#, 422, "did you mean expire_after_ms?"),
+        ("PATCH", props, r#"{"props":{"searchindex":"i"}}"#, 422, "did you mean search_index?"),
+        ("PATCH", props, r#"{"props":{"expire_after_ms":"soon"}}"#, 422, "not a valid duration"),
+        ("PATCH", props, r#"{"props":{"expire_after_ms":"1M"}}"#, 422, "ambiguous"),
+        ("PATCH", props, r#"{"props":{"allow_mult":false}}"#, 422, "must be allow_mult=true"),
+        ("PATCH", props, r#"{"props":{"r":1,"r":2}}"#, 422, "more than once"),
+        ("PATCH", props, r#"{"props":{"name":"other"}}"#, 422, "cannot be changed"),
+        ("PATCH", props, r#"{"props":{},"expire_after_ms":5}"#, 422, "read-only"),
+        ("PATCH", props, r#"{"props":{},"r":1}"#, 422, "inside `props`"),
+        ("PATCH", props, "{}", 422, "no `props`"),
+        ("PATCH", props, r#"{"props":{"r":1,}}"#, 400, "malformed"),
+        ("PATCH", props, "", 400, "needs a body"),
+        ("PATCH", "/v1/types/none/buckets/b/props", r#"{"props":{}}"#, 404, "no_such_type"),
+        ("DELETE", "/v1/types/none/buckets/b/props", "", 404, "no_such_type"),
+        ("DELETE", props, r#"{"props":{"r":1}}"#, 400, "must not have a body"),
+        ("PUT", index, r#"{"schema":"none"}"#, 422, "no schema none"),
+        ("PUT", index, r#"{"shema":"_yz_default"}"#, 422, "is unknown"),
+        ("PUT", index, r#"{"name":"other"}"#, 422, "differs"),
+        ("PUT", index, r#"{"n_val":0}"#, 422, "positive"),
+        ("PUT", "/v1/search/_dont_index_", "", 422, "index name"),
+    ] {
+        let (status, problem) = client.text(method, path, body);
+        assert!(status == expected && problem.contains(detail), "{method} {path} {body}: {problem}");
+    }
+    let date = "If-Unmodified-Since: Thu, 01 Jan 2015 00:00:00 GMT";
+    for header in ["If-Match: *", "If-None-Match: *", date, "Idempotency-Key: 1"] {
+        for (method, path, body) in
+            [("PATCH", props, r#"{"props":{"r":1}}"#), ("DELETE", props, ""), ("PUT", index, ""), ("DELETE", index, "")]
+        {
+            assert_eq!(client.send(method, path, &[header], body).0, 400, "{method} {path} {header}");
+        }
+    }
+    expect_status(415, &ask(&server, &format!("PUT {index}"), &["Content-Type: text/plain"], "{}"));
+    assert_eq!(client.get(props), before);
+    assert_eq!(client.get("/v1/search"), json!({ "indexes": [] }));
+}
+
+#[test]
+fn numbers_in_metadata_keep_their_digits() {
+    let server = Server::start();
+    let mut client = Client::of(&server);
+    let path = &key("default", "k");
+    for value in [r#""v""#, r#"{"a":1}"#] {
+        let meta = r#"[["ends",1900000000.50],["n",7],["paid",true]]"#;
+        let body = format!(r#"{{"value":{value},"meta":{meta},"last_modified_us":1.9e15}}"#);
+        assert_eq!(client.text("PUT", path, &body), (204, String::new()));
+        let stored = json!([["ends", "1900000000.50"], ["n", "7"], ["paid", "true"]]);
+        assert_eq!(client.get(path)["siblings"][0]["meta"], stored);
+    }
+    assert_eq!(client.refused("PUT", path, r#"{"value":"v","indexes":[["n_int",1.5]]}"#), "422 invalid");
+}
