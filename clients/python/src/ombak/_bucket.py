@@ -1,0 +1,242 @@
+"""What every kind of bucket can do."""
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from datetime import timedelta
+from functools import partial, wraps
+from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, TypeVar, cast
+
+import httpx
+
+from . import _wire as wire
+from ._drivers import D, Emit, Notify, Receive, Steps, Stream, iterator, operation
+from ._errors import FeedGap, NotApplied, Unavailable
+from ._items import Item, decode_item
+from ._session import Outcome, Request, Session, body_of, problem
+from ._wire import Json
+from ._writes import BATCH_ITEMS_MAX, Context, Place, Require, Write, send_write
+
+P = ParamSpec("P")
+T = TypeVar("T", bound=Item[Any])
+_PAGE = {"limit": BATCH_ITEMS_MAX}
+_WITH_ITEMS = {**_PAGE, "values": True, "etags": True}
+_POLL_SECONDS = 10
+# An idle watch receives a comment every five seconds.
+_WATCH_SILENCE_SECONDS = 10
+
+
+@dataclass(frozen=True)
+class Change(Generic[T]):
+    """The current state of a key that has changed. `item` is None if the object was deleted or has expired."""
+
+    key: str
+    item: T | None
+    expired: bool
+
+
+def read_item(session: Session, place: Place, key: str, listed: Json | None = None) -> Steps[Item[Any] | None]:
+    """Reads an object, unless `listed` already contains it."""
+    if listed is not None and "too_large" not in listed and "error" not in listed:
+        return decode_item(key, listed)
+    try:
+        return _item_of(key, (yield from session.send(Request("GET", place.path("keys", key)))))
+    except NotApplied as error:
+        if error.code != "not_found":
+            raise
+    return None
+
+
+def _item_of(key: str, response: httpx.Response) -> Item[Any] | None:
+    if response.status_code == 204:
+        return None
+    return decode_item(key, {**body_of(response), "etag": response.headers.get("ETag")})
+
+
+def sending(prepare: Callable[Concatenate[Any, P], Write[Any]]) -> operation[P, None]:
+    """The method that sends a prepared write at once."""
+
+    @wraps(prepare)
+    def send(bucket: Any, /, *args: P.args, **options: P.kwargs) -> Steps[None]:
+        yield from send_write(bucket._session, prepare(bucket, *args, **options))
+
+    return operation(send)
+
+
+def sending_and_reading(prepare: Callable[Concatenate[Any, P], Write[T]]) -> operation[P, T | None]:
+    """The same, but the method returns the object after the write."""
+
+    @wraps(prepare)
+    def send(bucket: Any, /, *args: P.args, **options: P.kwargs) -> Steps[T | None]:
+        write = prepare(bucket, *args, **options)
+        return cast("T | None", _item_of(write._key, (yield from send_write(bucket._session, write, returns=True))))
+
+    return operation(send)
+
+
+class Bucket(Generic[D, T]):
+    _TYPES: ClassVar[tuple[str, ...]]
+    _DEADLINE_SUFFIX: ClassVar[str] = ""
+
+    def __init__(self, driver: D, session: Session, place: Place) -> None:
+        self._driver: D = driver
+        self._session = session
+        self._place = place
+
+    def _read(self, key: str, listed: Json | None = None) -> Steps[T | None]:
+        item = yield from read_item(self._session, self._place, key, listed)
+        if item is not None and item.raw["type"] not in self._TYPES:
+            raise NotApplied(f"{key!r} has the type {item.raw['type']}, not {self._TYPES[0]}", "wrong_type")
+        return cast("T | None", item)
+
+    @operation
+    def get(self, key: str) -> Steps[T | None]:
+        """Returns None if the object does not exist."""
+        return self._read(key)
+
+    @operation
+    def get_many(self, keys: Iterable[str], *, atomic: bool = False) -> Steps[list[T | None]]:
+        """Returns a result for each key. `atomic` reads them as one snapshot, which needs the embedded store."""
+        if isinstance(keys, str):
+            raise TypeError("keys must be a list of strings")
+        names = list(keys)
+        items = []
+        step = max(len(names), 1) if atomic else BATCH_ITEMS_MAX
+        for start in range(0, len(names), step):
+            chunk = names[start:start + step]
+            body = {"keys": list(map(wire.from_name, chunk)), "atomic": atomic}
+            response = yield from self._session.send(Request("POST", self._place.path("get") + "?etags=true", body))
+            for key, listed in zip(chunk, body_of(response)["objects"], strict=True):
+                if atomic and ("too_large" in listed or "error" in listed):
+                    raise problem(listed.get("error", {"code": "too_large", "detail": f"{key!r} is too large"}))
+                items.append((yield from self._read(key, listed)))
+        return items
+
+    def _pages(self, path: str, parameters: Json, emit: Callable[[Json], Stream[Any]]) -> Stream[Any]:
+        after = None
+        while True:
+            page = yield from self._session.read(path + wire.query({**parameters, "after": after}))
+            yield from emit(page)
+            if page["next"] is None:
+                return
+            after = wire.to_name(page["next"])
+
+    def _items(self, path: str, parameters: Json) -> Stream[T]:
+        def emit(page: Json) -> Stream[T]:
+            for listed in page["objects"]:
+                if (item := (yield from self._read(wire.to_name(listed["key"]), listed))) is not None:
+                    yield Emit(item)
+
+        return self._pages(path, {**_WITH_ITEMS, **parameters}, emit)
+
+    @iterator
+    def keys(self, *, prefix: str | None = None) -> Stream[str]:
+        """Yields the keys in byte order."""
+
+        def emit(page: Json) -> Stream[str]:
+            for key in page["keys"]:
+                yield Emit(wire.to_name(key))
+
+        return self._pages(self._place.path("keys"), {**_PAGE, "prefix": prefix}, emit)
+
+    @iterator
+    def items(self, *, prefix: str | None = None) -> Stream[T]:
+        """Yields the objects in the order of their keys."""
+        return self._items(self._place.path("keys"), {"prefix": prefix})
+
+    @iterator
+    def watch(self, key: str) -> Stream[T | None]:
+        """Yields the object's state now, after changes, and after each reconnect. It may skip intermediate states."""
+        request = Request("GET", self._place.path("keys", key, "watch"), wait=_WATCH_SILENCE_SECONDS, streams=True)
+        has_connected = False
+        while True:
+            try:
+                yield from self._session.send(request)
+                has_connected = True
+                received = b""
+                while (chunk := (yield Receive())) is not None:
+                    *events, received = (received + chunk).split(b"\n\n")
+                    for name, _, data in (event.partition(b"\ndata: ") for event in events):
+                        if name == b"event: error":
+                            raise problem(wire.parse(data))
+                        if name == b"event: state":
+                            yield Emit((yield from self._read(key, wire.parse(data))))
+                raise Unavailable("the server has ended the watch", "no_response")
+            except httpx.RequestError as cause:
+                yield from self._session.pause(Unavailable(f"the watch was interrupted: {cause!r}", "no_response"))
+            except Unavailable as error:
+                if not has_connected:
+                    raise
+                yield from self._session.pause(error)
+
+    @iterator
+    def changes(self, *, since: str | None = None, prefix: str | None = None, follow: bool = True,
+                on_gap: Callable[[], object] | None = None,
+                on_token: Callable[[str], object] | None = None) -> Stream[Change[T]]:
+        """Yields all existing objects, and then each change at least once. The bucket needs `changes_retention_ms`.
+
+        `since` is "now", or a token that `on_token` has received after you consumed the changes before it. Without
+        `follow`, the iterator ends when it has caught up. If changes were missed, it calls `on_gap` and starts again
+        with all existing objects. Without `on_gap`, it raises FeedGap.
+        """
+        has_connected = False
+        wait = 0
+        while True:
+            parameters = {**_WITH_ITEMS, "since": since, "prefix": prefix, "wait_ms": wait * 1000 or None}
+            try:
+                page = yield from self._session.read(self._place.path("changes") + wire.query(parameters), wait)
+                has_connected = True
+                for listed in page["changes"]:
+                    key = wire.to_name(listed["key"])
+                    item = None if listed["deleted"] else (yield from self._read(key, listed))
+                    yield Emit(Change(key, item, listed.get("expired", False)))
+            except NotApplied as error:
+                if error.code == "gone" and on_gap:
+                    yield Notify(on_gap)
+                    since = None
+                    wait = 0
+                elif error.code == "gone":
+                    raise FeedGap(str(error), error.code) from None
+                elif isinstance(error, Unavailable) and has_connected and follow:
+                    yield from self._session.pause(error)
+                else:
+                    raise
+                continue
+            since = page["next"]
+            if on_token:
+                yield Notify(partial(on_token, page["next"]))
+            if not (page["more"] or follow):
+                return
+            wait = 0 if page["more"] else _POLL_SECONDS
+
+    def prepare_delete(self, key: str, *, context: Context = None, require: Require = (),
+                       idempotency_key: str | None = None) -> Write[Any]:
+        """Deletes the object. With `context`, data that was written after that read stays."""
+        return Write(self._place, "DELETE", key, {}, context, require, idempotency_key)
+
+    delete = sending(prepare_delete)
+
+    def prepare_check(self, key: str, *, require: Require) -> Write[Any]:
+        """Makes a transaction depend on an object that it does not write."""
+        return Write(self._place, None, key, {}, None, require, None)
+
+    @operation
+    def properties(self) -> Steps[Json]:
+        """Returns the bucket's properties."""
+        properties: Json = (yield from self._session.read(self._place.path("props")))["props"]
+        if isinstance(name := properties.get("expire_at_field"), str):
+            properties["expire_at_field"] = name.removesuffix(self._DEADLINE_SUFFIX)
+        return properties
+
+    @operation
+    def configure(self, /, **properties: Any) -> Steps[None]:
+        """Sets properties, such as `expire_after_ms`, `expire_at_field`, `changes_retention_ms` or `search_index`.
+
+        A duration is a timedelta, a string such as "1h", or a number of milliseconds.
+        """
+        for name, value in properties.items():
+            if isinstance(value, timedelta):
+                properties[name] = -(value // timedelta(milliseconds=-1))
+            elif name == "expire_at_field" and value:
+                properties[name] = value + self._DEADLINE_SUFFIX
+        request = Request("PATCH", self._place.path("props"), {"props": properties}, outcome=Outcome())
+        yield from self._session.send(request)

@@ -1,0 +1,146 @@
+"""The clients, and the operations that are not tied to one bucket."""
+
+import ssl
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Generic
+
+from . import _wire as wire
+from ._bucket import read_item
+from ._bucket_kinds import Counters, Maps, Objects, Sets
+from ._drivers import Async, Blocking, D, Steps, operation
+from ._errors import OmbakError
+from ._items import Item
+from ._session import Outcome, Request, Session
+from ._writes import Place, Write, send_batch, send_transaction
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+
+@dataclass(frozen=True)
+class Hit:
+    """A search result. `item` was read after the search, so it may no longer match, or be None."""
+
+    bucket_type: str
+    bucket: str
+    key: str
+    score: float
+    item: Item[Any] | None
+
+
+@dataclass(frozen=True)
+class SearchPage:
+    """`next` is the `start` of the next page. `unindexed` counts the objects that the index lacks, wholly or partly."""
+
+    total: int
+    hits: list[Hit]
+    next: int | None
+    facets: dict[str, list[tuple[Any, int]]]
+    warnings: list[str]
+    unindexed: int
+
+
+class _Client(Generic[D]):
+    _DRIVER: type[D]
+
+    def __init__(self, urls: str | Sequence[str], *, user: str | None = None, password: str | None = None,
+                 verify: ssl.SSLContext | bool = True, timeout: float = 30,
+                 on_retry: Callable[[OmbakError], object] | None = None) -> None:
+        """Connects on first use. With several URLs, requests go to the server that passes /writez.
+
+        A request is retried for `timeout` seconds, and `on_retry` receives the reason for each retry.
+        """
+        self._session = Session(urls, user, password, timeout, on_retry)
+        self._driver: D = self._DRIVER(verify)
+
+    def maps(self, bucket: str, *, type: str = "maps") -> Maps[D]:
+        return Maps(self._driver, self._session, Place(type, bucket))
+
+    def counters(self, bucket: str, *, type: str = "counters") -> Counters[D]:
+        return Counters(self._driver, self._session, Place(type, bucket))
+
+    def sets(self, bucket: str, *, type: str = "sets") -> Sets[D]:
+        return Sets(self._driver, self._session, Place(type, bucket))
+
+    def objects(self, bucket: str, *, type: str = "default") -> Objects[D]:
+        return Objects(self._driver, self._session, Place(type, bucket))
+
+    @operation
+    def transaction(self, writes: Iterable[Write[Any]], *, idempotency_key: str | None = None) -> Steps[None]:
+        """Applies all writes or none, to at most 100 distinct objects. It needs the embedded store."""
+        return send_transaction(self._session, list(writes), idempotency_key)
+
+    @operation
+    def batch(self, writes: Iterable[Write[Any]]) -> Steps[None]:
+        """Applies any number of writes separately, those to one key in order. Raises BatchError if any fails.
+
+        To be able to repeat a write whose outcome is unknown, give it an `idempotency_key`.
+        """
+        return send_batch(self._session, list(writes))
+
+    @operation
+    def create_index(self, name: str, *, schema: str | None = None) -> Steps[None]:
+        """Creates a search index, unless it exists. `configure(search_index=name)` adds a bucket to it."""
+        body = {"schema": schema} if schema else {}
+        yield from self._session.send(Request("PUT", wire.path("search", name), body, outcome=Outcome()))
+
+    @operation
+    def delete_index(self, name: str) -> Steps[None]:
+        """Deletes a search index, if it exists."""
+        try:
+            yield from self._session.send(Request("DELETE", wire.path("search", name), outcome=Outcome()))
+        except OmbakError as error:
+            if error.code != "no_such_index":
+                raise
+
+    @operation
+    def search(self, index: str, query: str = "*:*", *, sort: str | None = None, start: int = 0, limit: int = 100,
+               facets: Sequence[str] = (), consistent: bool = False) -> Steps[SearchPage]:
+        """Returns one page of results. A query names stored fields, as in `name_register:Ann AND tags_set:new`.
+
+        With `consistent`, the results include every write that was acknowledged before the query.
+        """
+        parameters = {"q": query, "sort": sort, "start": start, "limit": limit, "facet": list(facets),
+                      "consistent": consistent, "values": True, "etags": True}
+        page = yield from self._session.read(wire.path("search", index) + wire.query(parameters))
+        hits = []
+        for hit, listed in zip(page["hits"], page["objects"], strict=True):
+            place = Place(wire.to_name(hit["type"]), wire.to_name(hit["bucket"]))
+            key = wire.to_name(hit["key"])
+            item = yield from read_item(self._session, place, key, listed)
+            hits.append(Hit(place.bucket_type, place.bucket, key, hit["score"], item))
+        counts = {name: [(it["value"], it["count"]) for it in facet] for name, facet in page.get("facets", {}).items()}
+        warnings = [warning["message"] for warning in page.get("warnings", [])]
+        unindexed = page.get("missing", 0) + page.get("incomplete", 0)
+        return SearchPage(page["total"], hits, page["next"], counts, warnings, unindexed)
+
+
+class Ombak(_Client[Blocking]):
+    """A blocking client. Threads can share it."""
+
+    _DRIVER = Blocking
+
+    def close(self) -> None:
+        self._driver._http.close()
+
+    def __enter__(self) -> "Self":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class AsyncOmbak(_Client[Async]):
+    """The same client for an event loop: await its methods, and use `async for` with its iterators."""
+
+    _DRIVER = Async
+
+    async def close(self) -> None:
+        await self._driver._http.aclose()
+
+    async def __aenter__(self) -> "Self":
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
