@@ -189,7 +189,7 @@ case $1 in
     # The recordings limit the time of eight concurrent failed logins. In a debug build, PBKDF2 alone can exceed that limit,
     # because its generic code is compiled without optimization. The other security steps use PBKDF2.
     security) OMBAK_PASSWORD_HASH=argon2id tests/suites/security/run.sh ;;
-    transcripts | compat | http | metrics | prometheus | grpc | pbc | console | search) "tests/suites/$1/run.sh" ;;
+    transcripts | compat | http | metrics | prometheus | grpc | pbc | console | search | libraries) "tests/suites/$1/run.sh" ;;
     # tests/long.sh makes all runs.
     openapi) SEED=1 EXAMPLES=10 tests/suites/openapi/run.sh maps ;;
     generated-clients) tests/suites/openapi/clients.sh ;;

@@ -5,6 +5,7 @@
 //! - `sh`: commands. Those of `ombak` run here, in order, on one server for each document. [`RUN_ELSEWHERE`] has the others.
 //! - `bash`, `python`: a script, which runs here on a server of its own. One that only defines a function serves the
 //!   later scripts of its document.
+//! - `ts`, and `python` with Ombak's library: `tests/suites/libraries` runs them.
 //! - `toml`: a configuration file.
 //! - `haproxy`: a configuration that `tests/suites/security/haproxy.sh` runs.
 //! - `text`: what the block before it prints.
@@ -92,7 +93,7 @@ impl Page {
     }
 
     /// Whether an example uses the server, but needs more than the tests in this file provide. `tests/suites` runs the
-    /// examples that need Riak's client, `nc` or `grpcurl`.
+    /// examples that need a client library, `nc` or `grpcurl`.
     fn needs_another_test(&self, block: &Block) -> bool {
         let has_own_test =
             [SET_UP, OF_CLUSTERS, BACKUP_RUNBOOK, FAILOVER_RUNBOOK].map(Path::new).contains(&&*self.path);
@@ -100,7 +101,8 @@ impl Page {
             "sh" if block.text.starts_with("ombak ") => has_own_test,
             "sh" => block.text.starts_with("grpcurl ") || block.text.starts_with("python3 "),
             "bash" | "python" => {
-                self.path == Path::new(SET_UP) || block.text.contains("from riak") || block.text.contains("nc -N")
+                let needs = ["from riak", "from ombak", "from metering", "nc -N"];
+                self.path == Path::new(SET_UP) || needs.iter().any(|part| block.text.contains(part))
             }
             _ => false,
         }

@@ -175,8 +175,8 @@ export class Session {
     const signal = request?.signal;
     const controller = new AbortController();
     const abort = () => controller.abort(new Error("the server did not respond in time"));
-    const timer = setTimeout(abort, timeoutMs);
     signal?.throwIfAborted();
+    const timer = setTimeout(abort, timeoutMs);
     signal?.addEventListener("abort", abort);
     try {
       const send = this.#options.fetch ?? fetch;

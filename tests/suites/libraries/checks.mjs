@@ -1,0 +1,263 @@
+// The tests of the TypeScript library. test_typescript.py runs them in Node and in Chromium.
+
+import * as ombak from "ombak";
+import { tag, untag } from "./tagged.mjs";
+
+const { Ombak, add, counter, exists, field, increment, missing, remove, unchanged, unset } = ombak;
+
+function equal(found, expected, what = "") {
+  const [one, other] = [found, expected].map((value) => JSON.stringify(tag(value)));
+  if (one !== other) throw new Error(`${what}: found ${one}, expected ${other}`);
+}
+
+async function failure(type, work, message = "") {
+  try {
+    await work();
+  } catch (error) {
+    if (error.constructor === type && error.message.includes(message)) return error;
+    throw error;
+  }
+  throw new Error(`no ${type.name} from ${work}`);
+}
+
+async function all(items) {
+  const found = [];
+  for await (const item of items) found.push(item);
+  return found;
+}
+
+/** A client whose next `lost.count` responses get lost. With `lost.hangs`, they never arrive instead. */
+function lossy(url, lost, options) {
+  const lossyFetch = async (target, init) => {
+    const response = await fetch(target, init);
+    if (lost.count-- <= 0) return response;
+    if (lost.hangs) await new Promise((resolve) => init.signal.addEventListener("abort", resolve));
+    throw new TypeError("lost");
+  };
+  return new Ombak(url, { ...options, fetch: lossyFetch });
+}
+
+const checks = {
+  async vectors(db, { url, vectors }) {
+    const maps = db.maps("vectors");
+    for (const [number, { name, stored, update, edit, fields, value }] of JSON.parse(vectors).cases.entries()) {
+      const key = String(number);
+      const put = { method: "PUT", headers: { "Content-Type": "application/json" }, body: JSON.stringify({ value: stored }) };
+      if (stored) equal((await fetch(`${url}/v1/types/maps/buckets/vectors/keys/${key}`, put)).status, 204);
+      if (update) await maps.update(key, untag(update));
+      if (edit) await maps.put(key, Object.assign((await maps.get(key)).value, untag(edit)));
+      const item = await maps.get(key);
+      equal(item.raw.value, fields, name);
+      equal(item.value, value, name);
+    }
+  },
+
+  async contexts(db) {
+    const maps = db.maps("contexts");
+    const read = await maps.updateAndGet("k", { tags: add("a", "b"), note: "old" });
+    await maps.update("k", { tags: add("a"), note: "new", kept: undefined });
+    await maps.update("k", { tags: remove("a", "b"), note: unset() }, { context: read });
+    await maps.delete("k", { context: read.context });
+    await failure(ombak.ConditionFailed, () => maps.put("k", read.value));
+    await failure(TypeError, () => maps.update("other", {}, { context: read }), "belongs to");
+    equal((await maps.get("k")).value, { tags: new Set("a"), note: "new" });
+    await maps.put("copy", read.value);
+    await maps.delete("k");
+    equal((await maps.getMany(["k", "copy"])).map((item) => item && item.value), [null, read.value]);
+  },
+
+  async conditions(db) {
+    const maps = db.maps("conditions");
+    const item = await maps.updateAndGet("k", { n: increment(2), a: { x: 2 }, s: "7", f: true, tags: new Set("t") });
+    const number = field("a", "x");
+    const holding = [counter("n").equals(2), counter("none").atMost(0), number.equals(2), number.atLeast(1.5)];
+    holding.push(field("s").equals("7"), field("f").equals(true), field("tags").contains("t"), field("tags").lacks("u"));
+    await maps.update("k", {}, { require: [...holding, unchanged(item)] });
+    for (const [message, condition] of [
+      ["n must be at least 3", counter("n").atLeast(3)],
+      ["a.x must be at most 1.5", number.atMost(1.5)],
+      ["is a counter", field("n").atLeast(1)],
+      ["holds an assigned value", counter("a", "x").atMost(0)],
+      ["not a flag", field("s").equals(true)],
+      ["a must be missing", field("a").missing()],
+      ["", unchanged(item)],
+      ["", missing()],
+    ]) {
+      const require = [field("none").missing(), condition];
+      await failure(ombak.ConditionFailed, () => maps.delete("k", { require }), message);
+    }
+    await failure(ombak.ConditionFailed, () => maps.update("other", { a: 1 }, { require: exists() }));
+    await failure(TypeError, () => maps.update("other", { a: 1 }, { requires: exists() }), "unknown option");
+    equal(await all(maps.keys()), ["k"]);
+  },
+
+  async countersAndSets(db) {
+    const counters = db.counters("b");
+    equal((await counters.updateAndGet("k", increment(2n ** 60n))).value, 2n ** 60n);
+    await failure(ombak.ConditionFailed, () => counters.update("k", increment(), { require: counter().atMost(0) }));
+    equal(await db.sets("b").updateAndGet("k", remove("a")), null);
+    equal((await db.sets("b").updateAndGet("k", add("a", "b").remove("b", "c"))).value, new Set("a"));
+    equal((await db.sets("b", { type: "gsets" }).updateAndGet("k", add("a"))).value, new Set("a"));
+    await failure(ombak.NotApplied, () => db.maps("b", { type: "sets" }).get("k"), "has the type set");
+  },
+
+  async plainObjects(db) {
+    const objects = db.objects("b");
+    await objects.configure({ allow_mult: true });
+    await objects.put("k", { n: 2n ** 70n }, { meta: { by: "ann" }, indexes: { age_int: 31, tag_bin: ["a", "b"] } });
+    equal((await all(objects.find("age_int", 18, 65))).map((item) => item.value), [{ n: 2n ** 70n }]);
+    equal((await all(objects.find("tag_bin", "b")))[0].siblings[0].meta, { by: "ann" });
+    await objects.put("k", Uint8Array.of(255));
+    await objects.put("k", "1", { contentType: "text/plain" });
+    const item = await objects.get("k");
+    const siblings = item.siblings.toSorted((one, other) => one.contentType.localeCompare(other.contentType));
+    equal(siblings.map((sibling) => sibling.value), [{ n: 2n ** 70n }, Uint8Array.of(255), "1"]);
+    await failure(ombak.SiblingsError, () => item.value);
+    await objects.put("k", null, { context: item });
+    equal((await objects.get("k")).value, null);
+  },
+
+  async transactions(db) {
+    const accounts = db.maps("accounts");
+    await accounts.update("ann", { balance: increment(50) });
+    const transfer = [
+      db.objects("log").preparePut("1", "paid"),
+      accounts.prepareUpdate("ann", { balance: increment(-30) }, { require: counter("balance").atLeast(30) }),
+      accounts.prepareUpdate("bob", { balance: increment(30) }),
+      accounts.prepareCheck("frozen", { require: missing() }),
+    ];
+    for (const idempotencyKey of ["order-17", "order-17"]) await db.transaction(transfer, { idempotencyKey });
+    equal((await failure(ombak.ConditionFailed, () => db.transaction(transfer), "must be at least 30")).entry, 1);
+    const items = await accounts.getMany(["ann", "bob", "frozen"], { atomic: true });
+    equal(items.map((item) => item && item.value.balance), [20, 30, null]);
+  },
+
+  async batchesAndListings(db) {
+    const maps = db.maps("a/b ?");
+    const odd = [".", "..", "base64:eA==", "a/b%2F +&;#", "é", "\udcff"];
+    const keys = [...Array.from({ length: 1100 }, (_, number) => String(number)), ...odd].sort();
+    const writes = keys.map((key) => maps.prepareUpdate(key, { n: increment() }));
+    const refused = db.maps("b").prepareDelete("k", { require: exists() });
+    const { errors } = await failure(ombak.BatchError, () => db.batch([...writes, refused, writes[0]]));
+    equal(errors.map((error) => error?.name ?? ""), [...keys.map(() => ""), "ConditionFailed", ""]);
+    equal(await all(maps.keys()), keys);
+    equal((await all(maps.items())).map((item) => item.key), keys);
+    equal((await maps.getMany(keys)).map((item) => item.value.n), keys.map((_, at) => (at === 0 ? 2 : 1)));
+    for (const key of odd) equal((await maps.get(key)).key, key);
+    equal(await all(maps.keys({ prefix: "a/b%2F +&" })), ["a/b%2F +&;#"]);
+  },
+
+  async deadlinesAndSearch(db) {
+    const maps = db.maps("people");
+    await db.createIndex("people");
+    await maps.configure({ expire_at_field: "ends", expire_after_ms: "1h", search_index: "people" });
+    const properties = await maps.properties();
+    equal([properties.expire_at_field, properties.expire_after_ms], ["ends", 3600000]);
+    const ends = new Date("2099-01-31");
+    equal((await maps.updateAndGet("ann", { ends, zip: "80571" })).expiresAt, ends);
+    equal(await maps.updateAndGet("bob", { ends: new Date("2002-01-31"), zip: "80571" }), null);
+    for (const time of [null, 1.9e9, "never"]) await failure(RangeError, () => maps.update("ann", { ends: new Date(time) }));
+    const page = await db.search("people", "zip_register:80571", { facets: ["zip_register"], consistent: true });
+    equal(page.hits.map((hit) => [hit.key, hit.item.value.zip]), [["ann", "80571"]]);
+    equal(page.facets, { zip_register: [["80571", 1]] });
+    equal((await db.search("people", "zip:1")).warnings.length, 1);
+    await failure(ombak.NotApplied, () => maps.configure({ expire_after: "1h" }));
+    await maps.configure({ search_index: "_dont_index_" });
+    for (const name of ["people", "people"]) await db.deleteIndex(name);
+  },
+
+  async invalidValues(db) {
+    for (const a of [NaN, "\ud800", new Map(), new Set([1]), [new Set()], [undefined], [new Date()], () => 1]) {
+      await failure(TypeError, () => db.maps("b").update("k", { a }));
+    }
+    await failure(TypeError, () => increment(0.5));
+  },
+
+  async lostResponses(_, { url }) {
+    const lost = { count: 0 };
+    let retries = 0;
+    const db = lossy(url, lost, { timeoutMs: 15000, onRetry: () => retries++ });
+    const maps = db.maps("lost");
+    const write = maps.prepareUpdate("k", { n: increment() });
+    const update = () => maps.update("k", { n: increment() });
+    for (const send of [update, () => db.batch([write, write]), () => db.transaction([write])]) {
+      lost.count = 2;
+      await send();
+    }
+    Object.assign(lost, { count: 1, hangs: true });
+    await update();
+    equal([(await maps.get("k")).value, retries >= 7], [{ n: 5 }, true]);
+  },
+
+  async finalRefusals(db) {
+    const maps = db.maps("final");
+    for (const idempotencyKey of ["sale", "sale"]) {
+      const options = { require: counter("n").atLeast(1), idempotencyKey };
+      await failure(ombak.ConditionFailed, () => maps.update("k", { sold: true }, options));
+      await maps.update("k", { n: increment() });
+    }
+  },
+
+  async unknownOutcomes(_, { url, deadUrl }) {
+    const write = (db, options) => db.counters("unknown").updateAndGet("k", increment(), options);
+    // A browser does not tell whether it has sent a request.
+    const refused = globalThis.document ? ombak.OutcomeUnknown : ombak.Unavailable;
+    await failure(refused, () => write(new Ombak(deadUrl, { timeoutMs: 3000 })));
+    const hasty = lossy(url, { count: 1000 }, { timeoutMs: 1000 });
+    const { idempotencyKey } = await failure(ombak.OutcomeUnknown, () => write(hasty));
+    const writes = ["c", "d"].map((bucket) => hasty.counters(bucket).prepareUpdate("k", increment()));
+    const { errors } = await failure(ombak.BatchError, () => hasty.batch(writes));
+    equal(errors.map((error) => error.name), ["OutcomeUnknown", "NotApplied"]);
+    equal((await write(new Ombak([deadUrl, url]), { idempotencyKey })).value, 1);
+  },
+
+  async watches(db, { url }) {
+    const connections = [];
+    const breakable = (target, init) => {
+      connections.push(new AbortController());
+      return fetch(target, { ...init, signal: connections.at(-1).signal });
+    };
+    const controller = new AbortController();
+    const states = new Ombak(url, { fetch: breakable }).maps("watched").watch("k", { signal: controller.signal });
+    const next = async () => (await states.next()).value;
+    equal(await next(), null);
+    await db.maps("watched").update("k", { text: "a\u2028\n\nb" });
+    equal((await next()).value, { text: "a\u2028\n\nb" });
+    connections[0].abort();
+    await db.maps("watched").update("k", { large: "x".repeat(100000) });
+    equal((await next()).value.large.length, 100000);
+    const waiting = failure(RangeError, next);
+    controller.abort(new RangeError());
+    await waiting;
+  },
+
+  async feeds(db) {
+    const maps = db.maps("feed");
+    await maps.configure({ changes_retention_ms: "1h" });
+    await maps.update("a", { n: 1 });
+    let since;
+    equal((await all(maps.changes({ follow: false, onToken: (token) => (since = token) })))[0].key, "a");
+    await maps.delete("a");
+    equal(await all(maps.changes({ since, follow: false })), [{ key: "a", item: null, expired: false }]);
+    await maps.update("b", { n: 2 });
+    for (const retention of [0, "1h"]) await maps.configure({ changes_retention_ms: retention });
+    await failure(ombak.FeedGap, () => maps.changes({ since }).next());
+    const controller = new AbortController();
+    let gaps = 0;
+    const changes = maps.changes({ since, onGap: () => gaps++, signal: controller.signal });
+    equal([(await changes.next()).value.item.value, gaps], [{ n: 2 }, 1]);
+    const waiting = failure(RangeError, () => all(changes));
+    controller.abort(new RangeError());
+    await waiting;
+  },
+};
+
+/** Returns a line for each test. */
+export async function runChecks(site) {
+  const lines = [];
+  for (const [name, check] of Object.entries(checks).filter(([name]) => name.match(site.only))) {
+    const outcome = await check(new Ombak(site.url), site).then(() => "ok", (error) => error.stack);
+    lines.push(`${name}: ${outcome}`);
+  }
+  return lines;
+}

@@ -1,0 +1,265 @@
+"""The Python library. Each test runs with the blocking client and with the async one."""
+
+import asyncio
+import inspect
+import socket
+from datetime import UTC, datetime, timedelta
+
+import ombak
+import pytest
+from ombak import (
+    add,
+    counter,
+    exists,
+    field,
+    increment,
+    missing,
+    remove,
+    unchanged,
+    unset,
+)
+
+
+class Blocked:
+    """Presents an async client or bucket as a blocking one."""
+
+    def __init__(self, inner, loop):
+        self.inner = inner
+        self.loop = loop
+
+    def __getattr__(self, name):
+        def call(*arguments, **options):
+            result = getattr(self.inner, name)(*arguments, **options)
+            if inspect.isasyncgen(result):
+                return self.iterate(result)
+            if inspect.iscoroutine(result):
+                return self.loop.run_until_complete(result)
+            return Blocked(result, self.loop) if hasattr(result, "get_many") else result
+
+        return call
+
+    def iterate(self, items):
+        async def step():
+            return await anext(items, self)
+
+        while (item := self.loop.run_until_complete(step())) is not self:
+            yield item
+
+
+@pytest.fixture(params=["blocking", "async"])
+def connect(request):
+    loop = asyncio.new_event_loop()
+    clients = []
+
+    def connect(urls, **options):
+        is_async = request.param == "async"
+        clients.append(Blocked(ombak.AsyncOmbak(urls, **options), loop) if is_async else ombak.Ombak(urls, **options))
+        return clients[-1]
+
+    yield connect
+    loop.run_until_complete(loop.shutdown_asyncgens())
+    for client in clients:
+        client.close()
+    loop.close()
+
+
+@pytest.fixture
+def db(connect, server):
+    return connect(server.url)
+
+
+def test_a_context_limits_removals_and_guards_a_put(db):
+    maps = db.maps("b")
+    read = maps.update_and_get("k", {"tags": add("a", "b"), "note": "old"})
+    maps.update("k", {"tags": add("a"), "note": "new"})
+    maps.update("k", {"tags": remove("a", "b"), "note": unset()}, context=read)
+    maps.delete("k", context=read.context)
+    with pytest.raises(ombak.ConditionFailed):
+        maps.put("k", read)
+    with pytest.raises(ValueError, match="belongs to"):
+        maps.update("other", {}, context=read)
+    assert maps.get("k") == {"tags": {"a"}, "note": "new"}
+    maps.put("copy", read)
+    maps.delete("k")
+    assert maps.get_many(["k", "copy"]) == [None, read]
+
+
+def test_conditions(db):
+    maps = db.maps("b")
+    item = maps.update_and_get("k", {"n": increment(2), "a": {"x": 2.0}, "s": "7", "f": True, "tags": {"t"}})
+    number = field("a", "x")
+    holding = [counter("n").equals(2), counter("none").at_most(0), number.equals(2), number.at_least(1.5),
+               field("s").equals("7"), field("f").equals(True), field("tags").contains("t"), field("tags").lacks("u"),
+               field("none").missing(), unchanged(item)]
+    maps.update("k", {}, require=holding)
+    failing = {
+        "n must be at least 3": counter("n").at_least(3), "a.x must be at most 1.5": number.at_most(1.5),
+        "is a counter": field("n").at_least(1), "holds an assigned value": counter("a", "x").at_most(0),
+        "not a flag": field("s").equals(True), "a must be missing": field("a").missing(),
+    }
+    for message, condition in [*failing.items(), (None, unchanged(item)), (None, missing())]:
+        with pytest.raises(ombak.ConditionFailed, match=message):
+            maps.delete("k", require=[field("none").missing(), condition])
+    with pytest.raises(ombak.ConditionFailed):
+        maps.update("other", {"a": 1}, require=exists())
+    assert list(maps.keys()) == ["k"]
+
+
+def test_counters_and_sets(db):
+    counters = db.counters("b")
+    assert counters.update_and_get("k", increment(2**60)).value == 2**60
+    with pytest.raises(ombak.ConditionFailed):
+        counters.update("k", increment(), require=counter().at_most(0))
+    sets = db.sets("b")
+    assert sets.update_and_get("k", remove("a")) is None
+    assert sets.update_and_get("k", add("a", "b").remove("b", "c")).value == {"a"}
+    assert db.sets("b", type="gsets").update_and_get("k", add("a")).value == {"a"}
+    with pytest.raises(ombak.NotApplied, match="has the type set"):
+        db.maps("b", type="sets").get("k")
+
+
+def test_plain_objects_never_hide_siblings(db):
+    objects = db.objects("b")
+    objects.configure(allow_mult=True)
+    objects.put("k", {"n": 2**70}, meta={"by": "ann"}, indexes={"age_int": 31, "tag_bin": ["a", "b"]})
+    assert [item.value for item in objects.find("age_int", 18, 65)] == [{"n": 2**70}]
+    assert next(objects.find("tag_bin", "b")).siblings[0].meta == {"by": "ann"}
+    objects.put("k", b"\xff")
+    objects.put("k", "1", content_type="text/plain")
+    item = objects.get("k")
+    values = {sibling.content_type: sibling.value for sibling in item.siblings}
+    assert values == {"application/json": {"n": 2**70}, "application/octet-stream": b"\xff", "text/plain": "1"}
+    with pytest.raises(ombak.SiblingsError):
+        _ = item.value
+    objects.put("k", None, context=item)
+    assert objects.get("k").value is None
+
+
+def test_transactions(db):
+    accounts = db.maps("accounts")
+    accounts.update("ann", {"balance": increment(50)})
+    transfer = [
+        db.objects("log").prepare_put("1", "paid"),
+        accounts.prepare_update("ann", {"balance": increment(-30)}, require=counter("balance").at_least(30)),
+        accounts.prepare_update("bob", {"balance": increment(30)}),
+        accounts.prepare_check("frozen", require=missing()),
+    ]
+    for _ in range(2):
+        db.transaction(transfer, idempotency_key="order-17")
+    with pytest.raises(ombak.ConditionFailed, match="balance must be at least 30") as failed:
+        db.transaction(transfer)
+    assert failed.value.entry == 1
+    assert accounts.get_many(["ann", "bob", "frozen"], atomic=True) == [{"balance": 20}, {"balance": 30}, None]
+
+
+def test_batches_and_listings_have_any_size_and_any_keys(db):
+    maps = db.maps("a/b ?")
+    keys = sorted([*map(str, range(1100)), ".", "..", "base64:eA==", "a/b%2F +&;#", "é"]) + ["\udcff"]
+    writes = [maps.prepare_update(key, {"n": increment()}) for key in keys]
+    with pytest.raises(ombak.BatchError) as failed:
+        db.batch([*writes, db.maps("b").prepare_delete("k", require=exists()), writes[0]])
+    assert [type(error) for error in failed.value.errors if error] == [ombak.ConditionFailed]
+    assert failed.value.errors[-2]
+    assert list(maps.keys()) == [item.key for item in maps.items()] == keys
+    assert [item["n"] for item in maps.get_many(keys)] == [2] + [1] * (len(keys) - 1)
+    assert all(maps.get(key) for key in keys if not key.isdigit())
+    assert list(maps.keys(prefix="a/b%2F +&")) == ["a/b%2F +&;#"]
+
+
+def test_deadlines_and_search(db):
+    maps = db.maps("b")
+    db.create_index("people")
+    maps.configure(expire_at_field="ends", expire_after_ms=timedelta(hours=1), search_index="people")
+    assert {"expire_at_field": "ends", "expire_after_ms": 3600000}.items() <= maps.properties().items()
+    end = datetime(2099, 1, 31, tzinfo=UTC)
+    assert maps.update_and_get("ann", {"ends": end, "zip": "80571"}).expires_at == end
+    assert maps.update_and_get("bob", {"ends": end.replace(year=2002), "zip": "80571"}) is None
+    for unset_time in [end.replace(year=1970), end.replace(tzinfo=None)]:
+        with pytest.raises(ValueError):
+            maps.update("ann", {"ends": unset_time})
+    page = db.search("people", "zip_register:80571", facets=["zip_register"], consistent=True)
+    assert [(hit.key, hit.item["zip"]) for hit in page.hits] == [("ann", "80571")]
+    assert page.facets == {"zip_register": [("80571", 1)]}
+    assert db.search("people", "zip:1").warnings
+    with pytest.raises(ombak.NotApplied):
+        maps.configure(expire_after="1h")
+    maps.configure(search_index="_dont_index_")
+    for _ in range(2):
+        db.delete_index("people")
+
+
+@pytest.mark.parametrize("value", [float("nan"), "\ud800", {1: 2}, {1}, [{"a"}], object()])
+def test_a_value_that_cannot_be_stored_is_refused(value):
+    with pytest.raises((TypeError, ValueError)):
+        ombak.Ombak("http://127.0.0.1:1").maps("b").prepare_update("k", {"a": value})
+
+
+def test_a_lost_request_or_response_is_applied_once(connect, proxy):
+    retries = []
+    db = connect(proxy.url, timeout=15, on_retry=retries.append)
+    maps = db.maps("b")
+    write = maps.prepare_update("k", {"n": increment()})
+    for direction in ["request", "response"]:
+        for send in [lambda: maps.update("k", {"n": increment()}), lambda: db.batch([write, write]),
+                     lambda: db.transaction([write])]:
+            proxy.lose(direction, 2)
+            send()
+    proxy.lose("response", 1, "ignore")
+    maps.update("k", {"n": increment()})
+    assert maps.get("k") == {"n": 9}
+    assert len(retries) >= 13
+
+
+def test_a_refusal_is_final(db):
+    maps = db.maps("b")
+    for _ in range(2):
+        with pytest.raises(ombak.ConditionFailed):
+            maps.update("k", {"sold": True}, require=counter("n").at_least(1), idempotency_key="sale")
+        maps.update("k", {"n": increment()})
+
+
+def test_errors_tell_an_unknown_outcome_from_a_write_that_was_not_applied(connect, proxy):
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        dead_url = f"http://127.0.0.1:{closed.getsockname()[1]}"
+        with pytest.raises(ombak.Unavailable):
+            connect(dead_url, timeout=0.3).counters("b").update("k", increment())
+        hasty = connect(proxy.url, timeout=1)
+        proxy.lose("response", 1000)
+        with pytest.raises(ombak.OutcomeUnknown) as unknown:
+            hasty.counters("b").update("k", increment())
+        with pytest.raises(ombak.BatchError) as failed:
+            hasty.batch([hasty.counters(bucket).prepare_update("k", increment()) for bucket in "cd"])
+        assert [type(error) for error in failed.value.errors] == [ombak.OutcomeUnknown, ombak.NotApplied]
+        proxy.lose("response", 0)
+        counters = connect([dead_url, proxy.url]).counters("b")
+        assert counters.update_and_get("k", increment(), idempotency_key=unknown.value.idempotency_key).value == 1
+
+
+def test_a_watch_reconnects_and_fetches_large_objects(connect, proxy, server):
+    maps = connect(proxy.url).maps("b")
+    states = maps.watch("k")
+    assert next(states) is None
+    maps.update("k", {"text": "a\u2028\n\nb"})
+    assert next(filter(None, states)) == {"text": "a\u2028\n\nb"}
+    server.kill()
+    server.start()
+    maps.update("k", {"large": "x" * 100_000})
+    assert len(next(state for state in states if "large" in state)["large"]) == 100_000
+
+
+def test_a_feed_resumes_and_reports_a_gap(db):
+    maps = db.maps("b")
+    maps.configure(changes_retention_ms="1h")
+    maps.update("a", {"n": 1})
+    tokens = []
+    assert {change.key for change in maps.changes(follow=False, on_token=tokens.append)} == {"a"}
+    maps.delete("a")
+    assert [(change.key, change.item) for change in maps.changes(since=tokens[-1], follow=False)] == [("a", None)]
+    maps.update("b", {"n": 2})
+    for retention in [0, "1h"]:
+        maps.configure(changes_retention_ms=retention)
+    with pytest.raises(ombak.FeedGap):
+        next(maps.changes(since=tokens[-1]))
+    assert next(maps.changes(since=tokens[-1], on_gap=tokens.clear)).item == {"n": 2}
+    assert not tokens
