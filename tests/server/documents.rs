@@ -5,7 +5,7 @@
 //! - `sh`: commands. Those of `ombak` run here, in order, on one server for each document. [`RUN_ELSEWHERE`] has the others.
 //! - `bash`, `python`: a script, which runs here on a server of its own. One that only defines a function serves the
 //!   later scripts of its document.
-//! - `ts`, and `python` with Ombak's library: `tests/suites/libraries` runs them.
+//! - `ts`: a script in one of the [`LIBRARY_PAGES`].
 //! - `toml`: a configuration file.
 //! - `haproxy`: a configuration that `tests/suites/security/haproxy.sh` runs.
 //! - `text`: what the block before it prints.
@@ -51,6 +51,9 @@ const OF_CLUSTERS: &str = "docs/operating/cassandra.md";
 /// `archive/runbooks.rs` runs the commands of these two documents, because they need an archive and several servers.
 pub const BACKUP_RUNBOOK: &str = "docs/operating/backup.md";
 pub const FAILOVER_RUNBOOK: &str = "docs/operating/failover.md";
+
+/// `tests/suites/libraries` runs the examples in these documents that use a client library.
+const LIBRARY_PAGES: [&str; 3] = ["README.md", "docs/coding/libraries.md", "docs/start/tutorial.md"];
 
 /// The examples of a document.
 struct Page {
@@ -276,7 +279,9 @@ fn every_example_is_run_by_somebody() {
         for Block { language, text, .. } in blocks {
             let place = document.display();
             match language.as_str() {
-                "bash" | "python" | "toml" => {}
+                "python" | "ts" if LIBRARY_PAGES.map(Path::new).contains(&&**document) => {}
+                "python" => assert!(!text.contains("from ombak"), "{place}: nobody runs the library's examples here"),
+                "bash" | "toml" => {}
                 "haproxy" if document == Path::new("docs/operating/running.md") => {}
                 "sh" if text.starts_with("ombak ") => {}
                 "sh" => {
