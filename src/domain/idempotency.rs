@@ -173,6 +173,8 @@ impl Fingerprint {
                 Predicate::Exists(exists) => hash.number(7).number((*exists).into()),
                 Predicate::RegisterAtLeast(bound) => hash.number(8).bytes(bound),
                 Predicate::RegisterAtMost(bound) => hash.number(9).bytes(bound),
+                Predicate::SumAtLeast(bound) => hash.number(10).bytes(bound),
+                Predicate::SumAtMost(bound) => hash.number(11).bytes(bound),
             }
         })
     }

@@ -31,7 +31,8 @@ A field's name ends in its type: _register, _counter, _flag, _set or _map.
 Changes to a set are applied in the order given. In a map, removals are applied before updates.
 Write a non-UTF-8 value as {\"base64\": \"...\"}, and a non-UTF-8 field name as `base64:...` plus the type suffix.
 To make an update conditional, add \"require\": [{\"field\": [\"m_map\", \"n_counter\"], \"at_least\": 1}, ...].
-The conditions are equals, at_least, at_most, contains, lacks and exists. If one fails, nothing is written.
+The conditions are equals, at_least, at_most, sum_at_least, sum_at_most, contains, lacks and exists.
+If one fails, nothing is written.
 To delete the object if the conditions hold, send {\"require\": [...], \"delete\": true}.
 Riak's HTTP syntax is also accepted: add_all, remove_all, assign, \"enable\", \"disable\", and a \"context\" in the
 outermost object. Pass `-` to read the operation from standard input.

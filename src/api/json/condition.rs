@@ -12,7 +12,8 @@ use crate::domain::datatype::{DataType, Operation};
 use crate::support::erlang::Term;
 use crate::support::erlang::json::Object;
 
-const PREDICATES: &str = "exactly one of equals, at_least, at_most, contains, lacks and exists";
+const PREDICATES: &str =
+    "exactly one of equals, at_least, at_most, sum_at_least, sum_at_most, contains, lacks and exists";
 
 impl Parser {
     /// Like [`parse`](Self::parse), but also accepts conditions.
@@ -93,6 +94,8 @@ fn predicate(path: &Path, name: &[u8], operand: &Term) -> Result<Predicate, Mism
         b"at_most" if kind == Some(FieldKind::Register) => Predicate::RegisterAtMost(literal::scalar(operand)?),
         b"at_least" => Predicate::AtLeast(literal::counter(operand)?),
         b"at_most" => Predicate::AtMost(literal::counter(operand)?),
+        b"sum_at_least" => Predicate::SumAtLeast(literal::scalar(operand)?),
+        b"sum_at_most" => Predicate::SumAtMost(literal::scalar(operand)?),
         b"contains" => Predicate::Contains(literal::scalar(operand)?),
         b"lacks" => Predicate::Lacks(literal::scalar(operand)?),
         b"exists" => Predicate::Exists(shape::boolean(operand)?),

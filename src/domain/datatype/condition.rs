@@ -35,6 +35,9 @@ pub(crate) enum Predicate {
     /// The operands are decimal numbers.
     RegisterAtLeast(Bytes),
     RegisterAtMost(Bytes),
+    /// These compare the sum of a register and the counter of the same name. Each is 0 if it is missing.
+    SumAtLeast(Bytes),
+    SumAtMost(Bytes),
     Contains(Bytes),
     Lacks(Bytes),
     Exists(bool),
@@ -87,6 +90,7 @@ impl Conditions {
     pub(crate) fn plan(&self, selections: &mut Vec<Selection>) {
         for condition in &self.0 {
             selections.push(Selection::Key(condition.key()));
+            selections.extend(condition.added_counter().map(Selection::Key));
             if matches!(&condition.predicate, Predicate::RegisterEquals(value) if value.is_empty()) {
                 selections.push(Selection::Key(condition.presence()));
             }
@@ -120,12 +124,19 @@ impl Condition {
                 matches!(kind, Kind::Root(DataType::Counter) | Kind::Field(FieldKind::Counter)),
                 "only a counter or a register can be compared with a number",
             ),
-            Predicate::RegisterAtLeast(bound) | Predicate::RegisterAtMost(bound) if Decimal::parse(bound).is_none() => {
+            Predicate::RegisterAtLeast(bound)
+            | Predicate::RegisterAtMost(bound)
+            | Predicate::SumAtLeast(bound)
+            | Predicate::SumAtMost(bound)
+                if Decimal::parse(bound).is_none() =>
+            {
                 return Err("a register can be compared only with a decimal number");
             }
-            Predicate::RegisterEquals(_) | Predicate::RegisterAtLeast(_) | Predicate::RegisterAtMost(_) => {
-                (kind == Kind::Field(FieldKind::Register), "the field must be a register")
-            }
+            Predicate::RegisterEquals(_)
+            | Predicate::RegisterAtLeast(_)
+            | Predicate::RegisterAtMost(_)
+            | Predicate::SumAtLeast(_)
+            | Predicate::SumAtMost(_) => (kind == Kind::Field(FieldKind::Register), "the field must be a register"),
             Predicate::FlagEquals(_) => (kind == Kind::Field(FieldKind::Flag), "the field must be a flag"),
             Predicate::Contains(_) | Predicate::Lacks(_) => (kind.is_set(), "`contains` and `lacks` require a set"),
             Predicate::Exists(_) => return Ok(()),
@@ -138,6 +149,8 @@ impl Condition {
             Predicate::RegisterEquals(bytes)
             | Predicate::RegisterAtLeast(bytes)
             | Predicate::RegisterAtMost(bytes)
+            | Predicate::SumAtLeast(bytes)
+            | Predicate::SumAtMost(bytes)
             | Predicate::Contains(bytes)
             | Predicate::Lacks(bytes) => bytes.len(),
             _ => 0,
@@ -148,14 +161,24 @@ impl Condition {
     fn key(&self) -> CellKey {
         let element = match &self.predicate {
             Predicate::CounterEquals(_) | Predicate::AtLeast(_) | Predicate::AtMost(_) => Element::Counter,
-            Predicate::RegisterEquals(_) | Predicate::RegisterAtLeast(_) | Predicate::RegisterAtMost(_) => {
-                Element::Register
-            }
+            Predicate::RegisterEquals(_)
+            | Predicate::RegisterAtLeast(_)
+            | Predicate::RegisterAtMost(_)
+            | Predicate::SumAtLeast(_)
+            | Predicate::SumAtMost(_) => Element::Register,
             Predicate::FlagEquals(_) => Element::Flag,
             Predicate::Contains(member) | Predicate::Lacks(member) => Element::Member(member.clone()),
             Predicate::Exists(_) => Element::Presence,
         };
         CellKey { path: self.path.clone(), element }
+    }
+
+    /// The counter that a sum adds to its register.
+    fn added_counter(&self) -> Option<CellKey> {
+        let is_sum = matches!(self.predicate, Predicate::SumAtLeast(_) | Predicate::SumAtMost(_));
+        let mut fields = is_sum.then(|| self.path.fields().to_vec())?;
+        fields.last_mut()?.kind = FieldKind::Counter;
+        Some(CellKey { path: fields.into(), element: Element::Counter })
     }
 
     fn presence(&self) -> CellKey {
@@ -165,7 +188,7 @@ impl Condition {
     fn holds(&self, seen: &LiveCells) -> bool {
         let cells = seen.at(&self.key());
         let (mut counter, mut register) = (CounterShare::default(), None);
-        for cell in cells {
+        for cell in cells.iter().chain(self.added_counter().map_or(&[][..], |key| seen.at(&key))) {
             match &cell.payload {
                 Payload::Counter(share) => counter = counter.and(*share),
                 Payload::Register(value) => register = register.max(Some(value)),
@@ -173,7 +196,14 @@ impl Condition {
             }
         }
         let compared = |bound: &[u8]| Some(Decimal::parse(register?.value.as_ref()?)?.compare(Decimal::parse(bound)?));
+        let compared_sum = |bound: &[u8]| {
+            // The client libraries store a null value as this text.
+            let text = register.and_then(|register| register.value.as_deref()).filter(|text| text != b"null");
+            Decimal::parse(text.unwrap_or(b"0"))?.compare_sum(counter.value(), Decimal::parse(bound)?)
+        };
         match &self.predicate {
+            Predicate::SumAtLeast(bound) => compared_sum(bound).is_some_and(Ordering::is_ge),
+            Predicate::SumAtMost(bound) => compared_sum(bound).is_some_and(Ordering::is_le),
             Predicate::RegisterAtLeast(bound) => compared(bound).is_some_and(Ordering::is_ge),
             Predicate::RegisterAtMost(bound) => compared(bound).is_some_and(Ordering::is_le),
             Predicate::CounterEquals(number) => counter.value() == i128::from(*number),
@@ -205,6 +235,8 @@ impl fmt::Display for Condition {
             Predicate::AtMost(number) => write!(out, "at_most {number}"),
             Predicate::RegisterAtLeast(bound) => write!(out, "at_least {}", quoted(bound)),
             Predicate::RegisterAtMost(bound) => write!(out, "at_most {}", quoted(bound)),
+            Predicate::SumAtLeast(bound) => write!(out, "sum_at_least {}", quoted(bound)),
+            Predicate::SumAtMost(bound) => write!(out, "sum_at_most {}", quoted(bound)),
             Predicate::Contains(member) => write!(out, "contains `{}`", quoted(member)),
             Predicate::Lacks(member) => write!(out, "lacks `{}`", quoted(member)),
             Predicate::Exists(exists) => write!(out, "exists {exists}"),

@@ -40,6 +40,31 @@ impl<'a> Decimal<'a> {
         let magnitude = self.exponent.cmp(&other.exponent).then_with(|| digits(self).cmp(digits(other)));
         self.sign.cmp(&other.sign).then(if self.sign < 0 { magnitude.reverse() } else { magnitude })
     }
+
+    /// Adds an integer, and compares the sum. Returns `None` if that needs more than 38 digits.
+    pub(super) fn compare_sum(self, addend: i128, other: Self) -> Option<Ordering> {
+        if addend == 0 {
+            return Some(self.compare(other));
+        }
+        if self.sign == 0 {
+            return Some(Decimal::parse(addend.to_string().as_bytes())?.compare(other));
+        }
+        let terms = [self.as_product()?, (addend, 0), other.as_product()?];
+        let lowest = terms.iter().map(|(_, power)| *power).min()?;
+        let scaled =
+            |(factor, power): (i128, i128)| factor.checked_mul(10_i128.checked_pow((power - lowest).try_into().ok()?)?);
+        let [number, addend, other] = terms.map(scaled);
+        Some(number?.checked_add(addend?)?.cmp(&other?))
+    }
+
+    /// An integer, and the power of ten by which it is multiplied.
+    fn as_product(self) -> Option<(i128, i128)> {
+        let mut digits = self.digits.iter().filter(|byte| **byte != b'.');
+        let (factor, power) = digits.try_fold((0_i128, self.exponent), |(factor, power), digit| {
+            Some((factor.checked_mul(10)?.checked_add((digit - b'0').into())?, power - 1))
+        })?;
+        Some((factor * i128::from(self.sign), power))
+    }
 }
 
 #[cfg(test)]
@@ -68,6 +93,23 @@ mod tests {
         for ((rank, text), (other_rank, other)) in all().flat_map(|one| all().map(move |other| (one, other))) {
             let [number, other_number] = [text, other].map(|text| Decimal::parse(text.as_bytes()).unwrap());
             assert_eq!(number.compare(other_number), rank.cmp(&other_rank), "{text} and {other}");
+        }
+    }
+
+    #[test]
+    fn a_sum_is_compared_exactly_or_not_at_all() {
+        use Ordering::{Equal, Greater, Less};
+        for (number, addend, bound, expected) in [
+            ("100", -30, "7e1", Some(Equal)),
+            ("0.1", 2, "2.10", Some(Equal)),
+            ("-10.05", 10, "0", Some(Less)),
+            ("0.30000000000000004", i64::MAX.into(), "9223372036854775807.3", Some(Greater)),
+            ("0", 5, "1e400", Some(Less)),
+            ("1e400", 0, "5", Some(Greater)),
+            ("1e400", 1, "5", None),
+        ] {
+            let [left, right] = [number, bound].map(|text| Decimal::parse(text.as_bytes()).unwrap());
+            assert_eq!(left.compare_sum(addend, right), expected, "{number} + {addend} and {bound}");
         }
     }
 

@@ -16,7 +16,7 @@ const FAILED: &str = "412 precondition_failed";
 fn conditions_decide_updates_over_http_and_pbc() {
     let (server, path) = (Server::start(), &key("maps", "k"));
     let client = &mut Client::of(&server);
-    let inner = json!({ "n_counter": 5, "r_register": "a", "price_register": "9.90", "f_flag": true, "s_set": ["a"], "empty_map": {} });
+    let inner = json!({ "n_counter": 5, "r_register": "a", "price_register": "9.90", "price_counter": -2, "f_flag": true, "s_set": ["a"], "empty_map": {} });
     client.write("PUT", path, json!({ "value": { "m_map": inner } }));
     let cases = [
         ("n_counter", "equals", json!(["5", 4])),
@@ -25,6 +25,10 @@ fn conditions_decide_updates_over_http_and_pbc() {
         ("r_register", "equals", json!(["a", ""])),
         ("price_register", "at_least", json!([9.9, "9.90000000000000000001"])),
         ("price_register", "at_most", json!([10, -10])),
+        ("price_register", "sum_at_least", json!([7.9, 7.91])),
+        ("price_register", "sum_at_most", json!([7.9, 7.89])),
+        ("n_register", "sum_at_least", json!([5, 5.5])),
+        ("missing_register", "sum_at_most", json!([0, -1])),
         ("f_flag", "equals", json!([true, false])),
         ("s_set", "contains", json!([{ "base64": "YQ==" }, "b"])),
         ("s_set", "lacks", json!(["b".repeat(70_000), "a"])),
@@ -77,6 +81,7 @@ fn malformed_and_excessive_conditions_write_nothing() {
         json!([{ "field": "n_counter", "at_least": 0, "at_most": 0 }]),
         json!([{ "field": "n_counter", "lacks": 0 }]),
         json!([{ "field": "r_register", "at_least": "ten" }]),
+        json!([{ "field": "n_counter", "sum_at_least": 0 }]),
         json!([{ "field": ["s_set", "n_counter"], "equals": 0 }]),
         json!([{ "field": vec!["m_map"; 65], "exists": false }]),
     ] {

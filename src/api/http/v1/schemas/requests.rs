@@ -102,6 +102,7 @@ fn conditions() -> Named {
     let mut condition = some_of(json!({
         "field": one_or_list(schema("FieldName")),
         "equals": schema("Scalar"), "at_least": bound(), "at_most": bound(),
+        "sum_at_least": bound(), "sum_at_most": bound(),
         "contains": schema("Scalar"), "lacks": schema("Scalar"), "exists": of_type("boolean"),
     }));
     condition["examples"] = json!([{ "field": ["stock_map", "left_counter"], "at_least": 1 }]);
