@@ -5,8 +5,8 @@ import { events } from "./events.js";
 import { type Item, decodeItem } from "./items.js";
 import { Outcome, type Reply, type Session, bodyOf, problem } from "./session.js";
 import * as wire from "./wire.js";
-import type { Body } from "./wire.js";
-import { BATCH_ITEMS_MAX, type Place, Write, type WriteOptions, checkOptions, sendWrite } from "./writes.js";
+import type { Body, Place } from "./wire.js";
+import { BATCH_ITEMS_MAX, Write, type WriteOptions, checkOptions, sendWrite } from "./writes.js";
 
 const PAGE = { limit: BATCH_ITEMS_MAX };
 const WITH_ITEMS = { ...PAGE, values: true, etags: true };
@@ -23,7 +23,7 @@ export interface Change<T> {
 
 export interface ChangesOptions {
   /** "now", or a token from `onToken`. Without it, the feed begins with all existing objects. */
-  since?: string;
+  since?: string | null;
   prefix?: string;
   /** If false, the iterator ends when it has caught up. */
   follow?: boolean;
@@ -37,17 +37,17 @@ export interface ChangesOptions {
 
 /** Reads an object, unless `listed` already contains it. */
 export async function readItem(session: Session, place: Place, key: string, listed?: Body): Promise<Item | null> {
-  if (listed && !listed.too_large && !listed.error) return decodeItem(key, listed);
+  if (listed && !listed.too_large && !listed.error) return decodeItem(place, key, listed);
   try {
-    return itemOf(key, await session.send({ method: "GET", target: place.path("keys", key) }));
+    return itemOf(place, key, await session.send({ method: "GET", target: place.path("keys", key) }));
   } catch (error) {
     if (error instanceof NotApplied && error.code === "not_found") return null;
     throw error;
   }
 }
 
-function itemOf(key: string, reply: Reply): Item | null {
-  return reply.status === 204 ? null : decodeItem(key, { ...bodyOf(reply), etag: reply.headers.get("ETag") });
+function itemOf(place: Place, key: string, reply: Reply): Item | null {
+  return decodeItem(place, key, { ...bodyOf(reply), etag: reply.headers.get("ETag") });
 }
 
 export abstract class Bucket<T extends Item> {
@@ -78,7 +78,7 @@ export abstract class Bucket<T extends Item> {
 
   /** @internal */
   protected async sendAndRead(write: Write): Promise<T | null> {
-    return itemOf(write.parts.key, await sendWrite(this.#session, write, true)) as T | null;
+    return itemOf(this.place, write.parts.key, await sendWrite(this.#session, write, true)) as T | null;
   }
 
   /** Returns null if the object does not exist. */
@@ -223,7 +223,8 @@ export abstract class Bucket<T extends Item> {
    */
   async configure(properties: Record<string, unknown>): Promise<void> {
     const props = { ...properties };
-    if (props.expire_at_field) props.expire_at_field += this.deadlineSuffix;
+    const name = String(props.expire_at_field ?? "");
+    if (name && !name.endsWith(this.deadlineSuffix)) props.expire_at_field = name + this.deadlineSuffix;
     const target = this.place.path("props");
     await this.#session.send({ method: "PATCH", target, body: { props }, outcome: new Outcome() });
   }

@@ -7,8 +7,8 @@ import type { Item } from "./items.js";
 import { type ClientOptions, Outcome, Session } from "./session.js";
 import type { Fields } from "./values.js";
 import * as wire from "./wire.js";
-import type { Body } from "./wire.js";
-import { Place, type Write, checkOptions, sendBatch, sendTransaction } from "./writes.js";
+import { type Body, Place } from "./wire.js";
+import { type Write, checkOptions, sendBatch, sendTransaction } from "./writes.js";
 
 /** A search result. `item` was read after the search, so it may no longer match, or be null. */
 export interface Hit {
@@ -73,16 +73,13 @@ export class Ombak {
   }
 
   /** Applies all writes or none, to at most 100 distinct objects. It needs the embedded store. */
-  async transaction(writes: Iterable<Write>, options: { idempotencyKey?: string } = {}): Promise<void> {
+  async transaction(writes: Iterable<Write>, options: { idempotencyKey?: string | null } = {}): Promise<void> {
     const { idempotencyKey, ...unknown } = options;
     checkOptions(unknown);
     await sendTransaction(this.#session, [...writes], idempotencyKey);
   }
 
-  /**
-   * Applies any number of writes separately, those to one key in order. It throws BatchError if any fails. To be able
-   * to repeat a write whose outcome is unknown, give it an `idempotencyKey`.
-   */
+  /** Applies any number of writes separately, those to one key in order. It throws BatchError if any fails. */
   async batch(writes: Iterable<Write>): Promise<void> {
     await sendBatch(this.#session, [...writes]);
   }

@@ -5,7 +5,7 @@ import { KINDS, encodeLeaf, isNumber } from "./values.js";
 import * as wire from "./wire.js";
 import type { Body } from "./wire.js";
 
-/** Made by `field`, `counter`, `exists`, `missing` or `unchanged`. */
+/** Made by `field`, `exists`, `missing` or `unchanged`. */
 export class Condition {
   private readonly isCondition = true;
   /** @internal The server's conditions, each with the message for its failure. */
@@ -20,54 +20,46 @@ export class Condition {
   }
 }
 
-function fieldOf(path: string[], kind: string): Body {
-  const suffixed = (name: string, at: number) => `${wire.fromFieldName(name)}_${at + 1 < path.length ? "map" : kind}`;
-  return path.length > 0 ? { field: path.map(suffixed) } : {};
-}
-
-function compare(path: string[], kind: string, shown: string, tests: Body): Condition {
-  const name = path.join(".") || "the value";
-  const checks = Object.entries(tests).map(([test, operand]): [Body, string] => {
-    if (operand === undefined) throw new TypeError(`the condition on ${name} has no operand`);
-    return [{ ...fieldOf(path, kind), [test]: operand }, `${name} must ${shown}`];
-  });
-  // The server treats a missing counter as 0, even if the name holds an assigned number.
-  if (path.length > 0) {
-    const rival = kind === "register" ? "counter" : "register";
-    const advice = rival === "counter" ? "is a counter: use counter()" : `holds an assigned value, not a ${kind}`;
-    checks.unshift([{ ...fieldOf(path, rival), exists: false }, `${name} ${advice}`]);
-  }
-  return new Condition(checks);
-}
-
-/** A counter, by the names that lead to it. Without names, this is the object itself. A missing counter is 0. */
-export function counter(...path: string[]) {
-  return {
-    equals: (value: number | bigint) => compare(path, "counter", `equal ${value}`, { equals: value }),
-    atLeast: (value: number | bigint) => compare(path, "counter", `be at least ${value}`, { at_least: value }),
-    atMost: (value: number | bigint) => compare(path, "counter", `be at most ${value}`, { at_most: value }),
-  };
-}
-
-/** An assigned value or a set, by the names that lead to it. Without names, this is the object itself. */
+/** A field of a map, by the names that lead to it. Without names, this is the counter or set itself. */
 export function field(...path: string[]) {
   const { stringify, fromName } = wire;
+  const names = path.map(wire.fromFieldName);
+  const maps = names.slice(0, -1).map((name) => `${name}_map`);
+
+  /** Each test has the kind of field, the comparison and its operand. */
+  function condition(shown: string, ...tests: [string, string, unknown][]): Condition {
+    const message = `${path.join(".") || "the value"} must ${shown}`;
+    const field = (kind: string) => (path.length > 0 ? [...maps, `${names.at(-1)}_${kind}`] : undefined);
+    return new Condition(tests.map(([kind, test, operand]) => [{ field: field(kind), [test]: operand }, message]));
+  }
+
+  function compare(shown: string, value: unknown, ...tests: string[]): Condition {
+    if (!isNumber(value)) throw new TypeError(`only numbers can be compared by size, not ${String(value)}`);
+    const prefix = path.length > 0 ? "sum_" : "";
+    const sums = tests.map((test): [string, string, string] => ["register", prefix + test, stringify(value)]);
+    return condition(`${shown} ${value}`, ...sums);
+  }
+
   return {
-    /** A missing field equals false, and nothing else. */
+    /** Compares a number or a counter. A missing field counts as 0. */
+    atLeast: (value: number | bigint) => compare("be at least", value, "at_least"),
+    /** Compares a number or a counter. A missing field counts as 0. */
+    atMost: (value: number | bigint) => compare("be at most", value, "at_most"),
+    /** A missing field equals 0 and false. */
     equals(value: string | number | bigint | boolean | null): Condition {
       const shown = `equal ${stringify(value)}`;
-      if (typeof value === "boolean") return compare(path, "flag", shown, { equals: value });
-      const text = encodeLeaf(value).register;
-      return compare(path, "register", shown, isNumber(value) ? { at_least: text, at_most: text } : { equals: text });
+      if (isNumber(value)) return compare("equal", value, "at_least", "at_most");
+      if (typeof value === "boolean") return condition(shown, ["flag", "equals", value], ["register", "exists", false]);
+      if (value !== null && typeof value !== "string") throw new TypeError(`a field cannot be required to ${shown}`);
+      return condition(shown, ["register", "equals", encodeLeaf(value).register], ["counter", "exists", false]);
     },
-    atLeast: (min: number | bigint) => compare(path, "register", `be at least ${min}`, { at_least: stringify(min) }),
-    atMost: (max: number | bigint) => compare(path, "register", `be at most ${max}`, { at_most: stringify(max) }),
-    contains: (member: string) => compare(path, "set", `contain ${stringify(member)}`, { contains: fromName(member) }),
-    lacks: (member: string) => compare(path, "set", `lack ${stringify(member)}`, { lacks: fromName(member) }),
-    missing(): Condition {
-      const message = `${path.join(".") || "the object"} must be missing`;
-      return new Condition(KINDS.map((kind) => [{ ...fieldOf(path, kind), exists: false }, message]));
+    contains: (member: string) => condition(`contain ${stringify(member)}`, ["set", "contains", fromName(member)]),
+    /** Fails for an array or another assigned value, because the server cannot look inside it. */
+    lacks(member: string): Condition {
+      const assigned: [string, string, boolean][] = path.length > 0 ? [["register", "exists", false]] : [];
+      return condition(`be a set without ${stringify(member)}`, ["set", "lacks", fromName(member)], ...assigned);
     },
+    missing: () => condition("be missing", ...KINDS.map((kind): [string, string, boolean] => [kind, "exists", false])),
   };
 }
 
@@ -79,6 +71,7 @@ export const missing = (): Condition => new Condition([], ["if_none_match", "*"]
 
 /** Nobody has written to the object since this item was read. */
 export function unchanged(item: Item): Condition {
+  if (!item) throw new TypeError("unchanged() needs an item: for an object that did not exist, use missing()");
   if (!item.raw.etag) throw new TypeError("an item from a watch has no version: read the object with get()");
   return new Condition([], ["if_match", item.raw.etag]);
 }

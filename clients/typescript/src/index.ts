@@ -9,7 +9,7 @@
 export type { Change, ChangesOptions } from "./bucket.js";
 export type { Counters, Maps, Objects, PutOptions, Sets } from "./bucket-kinds.js";
 export { type Hit, Ombak, type SearchOptions, type SearchPage } from "./client.js";
-export { type Condition, counter, exists, field, missing, unchanged } from "./conditions.js";
+export { type Condition, exists, field, missing, unchanged } from "./conditions.js";
 export * from "./errors.js";
 export type { Item, PlainObject, Sibling } from "./items.js";
 export type { ClientOptions } from "./session.js";

@@ -31,6 +31,8 @@ export interface PlainObject<T = unknown> extends Item<T> {
 
 /** The item that each map value was read with. */
 export const sources = new WeakMap<object, Item>();
+/** The path of each item's object. */
+export const origins = new WeakMap<object, string>();
 
 export const isJson = (contentType: string) => /^\s*(application\/|[^;]*\+)json\s*(;|$)/i.test(contentType);
 
@@ -52,8 +54,14 @@ function decodeSibling(raw: Body): Sibling {
   };
 }
 
-export function decodeItem(key: string, raw: Body): Item | null {
+export function decodeItem(place: wire.Place, key: string, raw: Body): Item | null {
   if (raw.type === null) return null;
+  const item = decodeByType(key, raw);
+  origins.set(item, place.path("keys", key));
+  return item;
+}
+
+function decodeByType(key: string, raw: Body): Item {
   const common = { key, context: raw.context, expiresAt: raw.expires_at ? new Date(raw.expires_at) : null, raw };
   if (raw.type === "map") {
     const item = { ...common, value: decodeMap(raw.value) };

@@ -39,12 +39,13 @@ export interface Reply {
   stream: ReadableStream<Uint8Array> | null;
 }
 
+const SERVER_URL = /^https?:\/\/([\w.-]+|\[[\w:.]+\])(:\d{1,5})?(\/[^?#\s]*)?$/;
 const PAUSE_MIN_MS = 50;
 const PAUSE_MAX_MS = 1000;
 /** With several servers, a former primary may still serve old data, so the choice is checked this often. */
 const RECHECK_MS = 1000;
 /** Node's codes for a request that was not sent. Browsers do not tell. */
-const NOT_SENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT)$|CERT|UNABLE_TO_VERIFY/;
+const NOT_SENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT)$|CERT|UNABLE_TO_VERIFY|WRONG_VERSION/;
 const TRANSIENT = ["unavailable", "slow_body", "unreachable", "uncertain", "no_response"];
 const UNCERTAIN = ["uncertain", "no_response", "fault"];
 /** The server has stored these refusals under the idempotency key, or gives them to every attempt. */
@@ -79,9 +80,9 @@ export class Outcome {
     this.#isUncertain ||= UNCERTAIN.includes(error.code);
   }
 
-  conclude(error: OmbakError): OmbakError {
+  conclude(error: OmbakError, idempotencyKey = this.idempotencyKey): OmbakError {
     const isKnown = !this.#isUncertain || FINAL.includes(error.code) || !(error instanceof NotApplied);
-    return isKnown ? error : new OutcomeUnknown(error, this.idempotencyKey);
+    return isKnown ? error : new OutcomeUnknown(error, idempotencyKey);
   }
 }
 
@@ -96,7 +97,7 @@ export class Session {
   constructor(urls: string | readonly string[], options: ClientOptions) {
     const { user, password, timeoutMs = 30_000 } = options;
     this.#urls = [urls].flat().map((url) => url.replace(/\/+$/, ""));
-    if (this.#urls.length === 0 || !this.#urls.every((url) => /^https?:\/\/[^@?#]+$/.test(url))) {
+    if (this.#urls.length === 0 || !this.#urls.every((url) => SERVER_URL.test(url))) {
       throw new TypeError("a server's URL must look like http://127.0.0.1:8098, without a login");
     }
     if (!(timeoutMs > 0 && timeoutMs <= 1_800_000)) {

@@ -7,10 +7,21 @@ export type Value = string | number | bigint | boolean | null | Uint8Array | Set
 export interface Fields {
   [name: string]: Value;
 }
-/** A field that is undefined stays unchanged. */
-export interface Changes {
-  [name: string]: Value | Date | Increment | SetChange | Unset | Changes | undefined;
-}
+type FieldChange<V> = V extends number | bigint
+  ? V | Increment
+  : V extends Set<string>
+    ? V | SetChange
+    : V extends string
+      ? V | Date
+      : V extends boolean | null | undefined | readonly unknown[] | Uint8Array
+        ? V
+        : Changes<V>;
+/** Changes to a map of the shape T. A field that is undefined stays unchanged. */
+export type Changes<T = Fields> = string extends keyof T ? object : { [K in keyof T]?: FieldChange<T[K]> | Unset };
+/** A whole map of the shape T. */
+export type Contents<T> = string extends keyof T
+  ? object
+  : { [K in keyof T]: T[K] | (string extends T[K] ? Date : never) };
 
 export const KINDS = ["register", "counter", "flag", "set", "map"];
 const LOOKS_LIKE_JSON = /^(null|-?(0|[1-9]\d*)(\.\d+)?([eE][-+]?\d+)?|\[.*\])$/s;
@@ -87,13 +98,19 @@ export function encodeLeaf(value: unknown): Body {
   return typeof text === "string" && LOOKS_LIKE_JSON.test(text) ? { register: text, flag: true } : { register: text };
 }
 
-export function encodeSetChange({ added, removed }: SetChange): Body {
-  return { add: added.map(wire.fromName), remove: removed.map(wire.fromName) };
+export function encodeSetChange(change: SetChange): Body {
+  if (!(change instanceof SetChange)) throw new TypeError("a set takes add() or remove()");
+  return { add: change.added.map(wire.fromName), remove: change.removed.map(wire.fromName) };
 }
 
 function entries(fields: unknown): [string, unknown][] {
   if (!wire.isPlainObject(fields)) throw new TypeError(`the fields of a map must be a plain object, not ${fields}`);
   return Object.entries(fields).filter(([, value]) => value !== undefined);
+}
+
+export function assigns(changes: unknown): boolean {
+  const isOperation = (change: unknown) => [Increment, SetChange, Unset].some((type) => change instanceof type);
+  return entries(changes).some(([, change]) => (wire.isPlainObject(change) ? assigns(change) : !isOperation(change)));
 }
 
 export const encodeUpdate = (changes: unknown): Body => encodeNested(changes)[0];
@@ -178,11 +195,10 @@ function decodeField(fields: Body): Value {
   if (values.register) {
     const text = wire.toText(values.register);
     values.register = text;
-    if (typeof text === "string" && LOOKS_LIKE_JSON.test(text)) {
-      if (values.flag) delete values.flag;
-      else values.register = wire.parseOr(text, text);
-    }
+    if (typeof text === "string" && !values.flag && LOOKS_LIKE_JSON.test(text))
+      values.register = wire.parseOr(text, text);
   }
+  if (values.flag && (fields.register ?? null) !== null) delete values.flag;
   if ("counter" in values) {
     const base = values.register ?? 0;
     if (isNumber(base)) delete values.register;

@@ -126,9 +126,20 @@ export function path(...names: string[]): string {
   return names.map((name) => `/${escape(isSpecial(name) ? BASE64 + base64(nameBytes(name)) : name)}`).join("");
 }
 
-/** Leaves out parameters that are undefined or false, and repeats those that are arrays. */
+export class Place {
+  constructor(
+    readonly bucketType: string,
+    readonly bucket: string,
+  ) {}
+
+  path(...names: string[]): string {
+    return path("types", this.bucketType, "buckets", this.bucket, ...names);
+  }
+}
+
+/** Leaves out parameters that are undefined, null or false, and repeats those that are arrays. */
 export function query(parameters: Body): string {
-  const given = Object.entries(parameters).filter(([, value]) => value !== undefined && value !== false);
+  const given = Object.entries(parameters).filter(([, value]) => (value ?? false) !== false);
   const pairs = given.flatMap(([name, value]) => [value].flat().map((item) => `${name}=${escape(String(item))}`));
   return pairs.length > 0 ? `?${pairs.join("&")}` : "";
 }

@@ -1,32 +1,24 @@
 // Sends writes: alone, as a transaction or as a batch.
 
-import type { Condition } from "./conditions.js";
+import { type Condition, missing } from "./conditions.js";
 import { BatchError, NotApplied, OmbakError, Unavailable } from "./errors.js";
-import type { Item } from "./items.js";
+import { type Item, origins } from "./items.js";
 import { Outcome, type Reply, type Request, type Session, problem } from "./session.js";
 import * as wire from "./wire.js";
-import type { Body } from "./wire.js";
+import type { Body, Place } from "./wire.js";
 
 export const BATCH_ITEMS_MAX = 1000;
 const BATCH_BYTES_MAX = 8 << 20;
 
 export interface WriteOptions {
-  /** An earlier read of the object, or its `context`. Removals then affect only what that read has seen. */
+  /**
+   * An earlier read of the object, or its `context`. Removals then affect only what that read has seen. Null stands
+   * for a read that found nothing, so a put then requires that the object is still missing.
+   */
   context?: Item | string | null;
   require?: Condition | readonly Condition[];
   /** Set this if your program may repeat the write. The default is a random key. */
-  idempotencyKey?: string;
-}
-
-export class Place {
-  constructor(
-    readonly bucketType: string,
-    readonly bucket: string,
-  ) {}
-
-  path(...names: string[]): string {
-    return wire.path("types", this.bucketType, "buckets", this.bucket, ...names);
-  }
+  idempotencyKey?: string | null;
 }
 
 /** Without the type checker, a misspelled `require` would make a write unconditional. */
@@ -35,8 +27,9 @@ export function checkOptions(unknown: object): void {
   if (name !== undefined) throw new TypeError(`unknown option ${name}`);
 }
 
-function checked(idempotencyKey?: string): string | undefined {
-  if (idempotencyKey === undefined || /^[!#-~]{1,255}$/.test(idempotencyKey)) return idempotencyKey;
+function checked(idempotencyKey?: string | null): string | undefined {
+  if (idempotencyKey === undefined || idempotencyKey === null) return undefined;
+  if (typeof idempotencyKey === "string" && /^[!#-~]{1,255}$/.test(idempotencyKey)) return idempotencyKey;
   throw new TypeError("an idempotency key needs 1 to 255 ASCII characters, without spaces or double quotes");
 }
 
@@ -48,16 +41,18 @@ export class Write {
 
   /** @internal A write without a method only checks its conditions. */
   constructor(place: Place, method: string | null, key: string, change: Body, options: WriteOptions) {
-    const { context, require = [], idempotencyKey, ...unknown } = options;
+    const { context, require, idempotencyKey, ...unknown } = options;
     checkOptions(unknown);
-    if (context && typeof context !== "string" && context.key !== key) {
-      throw new TypeError(`the context belongs to ${JSON.stringify(context.key)}, not to ${JSON.stringify(key)}`);
+    const path = place.path("keys", key);
+    if (context && typeof context !== "string" && (context.key !== key || (origins.get(context) ?? path) !== path)) {
+      throw new TypeError(`the context belongs to ${origins.get(context) ?? "another object"}, not to ${path}`);
     }
-    const conditions = [require].flat();
+    const conditions = [require ?? [], context === null && method === "PUT" ? missing() : []].flat();
     if (method === null && conditions.length === 0) throw new TypeError("a check needs a condition");
     const checks = conditions.flatMap((condition) => condition.checks);
     const tags = conditions.flatMap((condition) => (condition.tag ? [condition.tag] : []));
-    if (tags.length > 1) throw new TypeError("a write takes only one of exists(), missing() and unchanged()");
+    if (new Set(tags.map(String)).size > 1)
+      throw new TypeError("a write takes only one of exists(), missing() and unchanged()");
     const body = {
       ...change,
       context: typeof context === "string" ? context : context?.context,
@@ -69,9 +64,9 @@ export class Write {
 
   /** @internal */
   entry(): Body {
-    const { method, key, body, tags, idempotencyKey } = this.parts;
+    const { method, key, body, tags } = this.parts;
     const deletion = method === "DELETE" && { delete: true };
-    return { key: wire.fromName(key), ...body, ...tags, ...deletion, idempotency_key: idempotencyKey };
+    return { key: wire.fromName(key), ...body, ...tags, ...deletion };
   }
 
   /** @internal */
@@ -95,8 +90,15 @@ export function sendWrite(session: Session, write: Write, returns = false): Prom
   return session.send({ ...single, headers, explain: (body) => write.explain(body) });
 }
 
-export async function sendTransaction(session: Session, writes: Write[], idempotencyKey?: string): Promise<void> {
+export async function sendTransaction(
+  session: Session,
+  writes: Write[],
+  idempotencyKey?: string | null,
+): Promise<void> {
   if (writes.length === 0) return;
+  if (writes.some((write) => write.parts.idempotencyKey)) {
+    throw new TypeError("pass the idempotency key to the transaction, not to its writes");
+  }
   const entries = writes.map((write) => {
     const { bucketType, bucket } = write.parts.place;
     return { ...write.entry(), bucket_type: wire.fromName(bucketType), bucket: wire.fromName(bucket) };
@@ -123,27 +125,29 @@ export async function sendBatch(session: Session, writes: Write[]): Promise<void
   throw new BatchError(`${counts}, the first with: ${failed[0].message}`, errors);
 }
 
+/** A request names each key only once, so that a retry cannot reorder the writes to a key. */
 function chunks(writes: Write[]): Write[][] {
-  const all: Write[][] = [];
+  const all: Map<string, Write>[] = [];
+  let bucket = "";
   let total = 0;
   for (const write of writes) {
+    const { place, key } = write.parts;
     const size = new Blob([wire.stringify(write.entry())]).size;
-    const last = all.at(-1);
-    const hasRoom = last && last.length < BATCH_ITEMS_MAX && total + size <= BATCH_BYTES_MAX;
-    if (hasRoom && last[0].parts.place.path() === write.parts.place.path()) {
-      last.push(write);
-      total += size;
-    } else {
-      all.push([write]);
-      total = size;
+    const last = all[all.length - 1];
+    if (bucket !== place.path() || last.size === BATCH_ITEMS_MAX || total + size > BATCH_BYTES_MAX || last.has(key)) {
+      all.push(new Map());
+      bucket = place.path();
+      total = 0;
     }
+    all[all.length - 1].set(key, write);
+    total += size;
   }
-  return all;
+  return all.map((chunk) => [...chunk.values()]);
 }
 
 /** Appends the result of each write to `errors`. Returns whether later writes may follow. */
 async function sendChunk(session: Session, writes: Write[], errors: (OmbakError | null)[]): Promise<boolean> {
-  // The request's key is of no use to the application, which cannot send the same request again.
+  const keys = writes.map((write) => write.parts.idempotencyKey ?? wire.randomId());
   const outcome = new Outcome();
   const results = new Map<number, OmbakError | null>();
   const review = (body: Body) => {
@@ -156,17 +160,18 @@ async function sendChunk(session: Session, writes: Write[], errors: (OmbakError 
     }
     return transient;
   };
-  const body = { writes: writes.map((write) => write.entry()) };
+  const body = { writes: writes.map((write, at) => ({ ...write.entry(), idempotency_key: keys[at] })) };
+  const target = writes[0].parts.place.path("write") + wire.query({ final: true, ignore_absent: true });
   let failure: OmbakError | null = null;
   try {
-    await session.send({ ...request("POST", writes[0].parts.place.path("write"), body), outcome, review });
+    await session.send({ method: "POST", target, body, outcome, review });
   } catch (error) {
     if (!(error instanceof OmbakError)) throw error;
-    failure = error;
+    failure = error.cause instanceof OmbakError ? error.cause : error;
   }
-  for (const index of writes.keys()) {
+  for (const [index, key] of keys.entries()) {
     const error = results.has(index) ? results.get(index) : failure;
-    errors.push(error ? outcome.conclude(error) : null);
+    errors.push(error ? outcome.conclude(error, key) : null);
   }
   return failure === null;
 }

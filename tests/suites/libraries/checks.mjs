@@ -3,7 +3,7 @@
 import * as ombak from "ombak";
 import { tag, untag } from "./tagged.mjs";
 
-const { Ombak, add, counter, exists, field, increment, missing, remove, unchanged, unset } = ombak;
+const { Ombak, add, exists, field, increment, missing, remove, unchanged, unset } = ombak;
 
 function equal(found, expected, what = "") {
   const [one, other] = [found, expected].map((value) => JSON.stringify(tag(value)));
@@ -59,7 +59,12 @@ const checks = {
     await maps.update("k", { tags: remove("a", "b"), note: unset() }, { context: read });
     await maps.delete("k", { context: read.context });
     await failure(ombak.ConditionFailed, () => maps.put("k", read.value));
-    await failure(TypeError, () => maps.update("other", {}, { context: read }), "belongs to");
+    await failure(ombak.ConditionFailed, () => maps.put("k", {}, { context: null }));
+    await failure(TypeError, () => db.maps("other").update("k", {}, { context: read }), "belongs to");
+    await failure(TypeError, () => maps.update("k", { a: { n: 1 } }, { context: read }), "cannot assign");
+    await failure(TypeError, () => maps.update("k", read.value), "use put");
+    await failure(TypeError, () => maps.put("k", read), "not the item");
+    for (const key of ["k", "k"]) await db.maps("archive").put(key, read.value);
     equal((await maps.get("k")).value, { tags: new Set("a"), note: "new" });
     await maps.put("copy", read.value);
     await maps.delete("k");
@@ -70,15 +75,15 @@ const checks = {
     const maps = db.maps("conditions");
     const item = await maps.updateAndGet("k", { n: increment(2), a: { x: 2 }, s: "7", f: true, tags: new Set("t") });
     const number = field("a", "x");
-    const holding = [counter("n").equals(2), counter("none").atMost(0), number.equals(2), number.atLeast(1.5)];
+    const holding = [field("n").equals(2), field("none").atMost(0), number.equals(2), number.atLeast(1.5)];
     holding.push(field("s").equals("7"), field("f").equals(true), field("tags").contains("t"), field("tags").lacks("u"));
     await maps.update("k", {}, { require: [...holding, unchanged(item)] });
     for (const [message, condition] of [
-      ["n must be at least 3", counter("n").atLeast(3)],
+      ["n must be at least 3", field("n").atLeast(3)],
       ["a.x must be at most 1.5", number.atMost(1.5)],
-      ["is a counter", field("n").atLeast(1)],
-      ["holds an assigned value", counter("a", "x").atMost(0)],
-      ["not a flag", field("s").equals(true)],
+      ["f must equal", field("f").equals("x")],
+      ["s must be a set", field("s").lacks("u")],
+      ["s must equal true", field("s").equals(true)],
       ["a must be missing", field("a").missing()],
       ["", unchanged(item)],
       ["", missing()],
@@ -91,10 +96,25 @@ const checks = {
     equal(await all(maps.keys()), ["k"]);
   },
 
+  async assignedNumbersWithIncrements(db) {
+    const maps = db.maps("sums");
+    const options = { require: field("credit").atLeast(30), idempotencyKey: null };
+    const debit = () => maps.update("k", { credit: increment(-30) }, options);
+    for (const credit of [70, 60.5]) {
+      await maps.update("k", { credit });
+      await debit();
+      await debit();
+      await failure(ombak.ConditionFailed, debit);
+      const item = await maps.updateAndGet("k", {}, { require: field("credit").equals(credit - 60) });
+      equal(item.value.credit, credit - 60);
+    }
+    equal(await all(maps.keys({ prefix: null })), ["k"]);
+  },
+
   async countersAndSets(db) {
     const counters = db.counters("b");
     equal((await counters.updateAndGet("k", increment(2n ** 60n))).value, 2n ** 60n);
-    await failure(ombak.ConditionFailed, () => counters.update("k", increment(), { require: counter().atMost(0) }));
+    await failure(ombak.ConditionFailed, () => counters.update("k", increment(), { require: field().atMost(0) }));
     equal(await db.sets("b").updateAndGet("k", remove("a")), null);
     equal((await db.sets("b").updateAndGet("k", add("a", "b").remove("b", "c"))).value, new Set("a"));
     equal((await db.sets("b", { type: "gsets" }).updateAndGet("k", add("a"))).value, new Set("a"));
@@ -106,6 +126,7 @@ const checks = {
     await objects.configure({ allow_mult: true });
     await objects.put("k", { n: 2n ** 70n }, { meta: { by: "ann" }, indexes: { age_int: 31, tag_bin: ["a", "b"] } });
     equal((await all(objects.find("age_int", 18, 65))).map((item) => item.value), [{ n: 2n ** 70n }]);
+    await objects.put("k", { n: 2n ** 70n }, { context: await objects.get("k") });
     equal((await all(objects.find("tag_bin", "b")))[0].siblings[0].meta, { by: "ann" });
     await objects.put("k", Uint8Array.of(255));
     await objects.put("k", "1", { contentType: "text/plain" });
@@ -122,7 +143,7 @@ const checks = {
     await accounts.update("ann", { balance: increment(50) });
     const transfer = [
       db.objects("log").preparePut("1", "paid"),
-      accounts.prepareUpdate("ann", { balance: increment(-30) }, { require: counter("balance").atLeast(30) }),
+      accounts.prepareUpdate("ann", { balance: increment(-30) }, { require: field("balance").atLeast(30) }),
       accounts.prepareUpdate("bob", { balance: increment(30) }),
       accounts.prepareCheck("frozen", { require: missing() }),
     ];
@@ -192,7 +213,7 @@ const checks = {
   async finalRefusals(db) {
     const maps = db.maps("final");
     for (const idempotencyKey of ["sale", "sale"]) {
-      const options = { require: counter("n").atLeast(1), idempotencyKey };
+      const options = { require: field("n").atLeast(1), idempotencyKey };
       await failure(ombak.ConditionFailed, () => maps.update("k", { sold: true }, options));
       await maps.update("k", { n: increment() });
     }
@@ -209,6 +230,8 @@ const checks = {
     const { errors } = await failure(ombak.BatchError, () => hasty.batch(writes));
     equal(errors.map((error) => error.name), ["OutcomeUnknown", "NotApplied"]);
     equal((await write(new Ombak([deadUrl, url]), { idempotencyKey })).value, 1);
+    const repeated = { idempotencyKey: errors[0].idempotencyKey };
+    equal((await new Ombak(url).counters("c").updateAndGet("k", increment(), repeated)).value, 1);
   },
 
   async watches(db, { url }) {

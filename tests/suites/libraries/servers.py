@@ -54,7 +54,8 @@ class Server:
 
     def kill(self):
         self.process.kill()
-        self.process.communicate()
+        self.process.wait()
+        self.process.stdout.close()
 
     def ombak(self, *arguments):
         return run(*self.command, *arguments, env=self.env)

@@ -106,3 +106,27 @@ async def use(blocking: Ombak, db: AsyncOmbak) -> None:
 
 def test_mypy_knows_the_blocking_and_async_signatures():
     run(sys.executable, "-m", "mypy", "--strict", "-c", TYPED)
+
+
+SHAPED = """
+import { Ombak, add, increment, unset } from "ombak";
+interface Address { city: string }
+interface Cart { total: number; tags: Set<string>; address?: Address; ends: string }
+declare const address: Address;
+const db = new Ombak("http://127.0.0.1:1");
+const carts = db.maps<Cart>("b");
+carts.update("k", { total: increment(), tags: add("a"), address, ends: new Date() });
+carts.update("k", { address: unset() });
+db.maps("b").update("k", { address, total: increment() });
+// @ts-expect-error
+carts.update("k", { totl: 1 });
+// @ts-expect-error
+carts.update("k", { tags: increment() });
+// @ts-expect-error
+carts.put("k", { total: 1 });
+"""
+
+
+def test_tsc_checks_changes_against_the_shape_of_a_map():
+    Path("shaped.mts").write_text(SHAPED)
+    run(*TSC, "shaped.mts")

@@ -2,6 +2,7 @@
 
 import asyncio
 import inspect
+import multiprocessing
 import socket
 from datetime import UTC, datetime, timedelta
 
@@ -9,7 +10,6 @@ import ombak
 import pytest
 from ombak import (
     add,
-    counter,
     exists,
     field,
     increment,
@@ -76,8 +76,16 @@ def test_a_context_limits_removals_and_guards_a_put(db):
     maps.delete("k", context=read.context)
     with pytest.raises(ombak.ConditionFailed):
         maps.put("k", read)
+    with pytest.raises(ombak.ConditionFailed):
+        maps.put("k", {}, context=None)
     with pytest.raises(ValueError, match="belongs to"):
-        maps.update("other", {}, context=read)
+        db.maps("other").update("k", {}, context=read)
+    with pytest.raises(ValueError, match="cannot assign"):
+        maps.update("k", {"a": {"n": 1}}, context=read)
+    with pytest.raises(TypeError, match="use put"):
+        maps.update("k", read)
+    for _ in range(2):
+        db.maps("archive").put("k", read)
     assert maps.get("k") == {"tags": {"a"}, "note": "new"}
     maps.put("copy", read)
     maps.delete("k")
@@ -88,14 +96,14 @@ def test_conditions(db):
     maps = db.maps("b")
     item = maps.update_and_get("k", {"n": increment(2), "a": {"x": 2.0}, "s": "7", "f": True, "tags": {"t"}})
     number = field("a", "x")
-    holding = [counter("n").equals(2), counter("none").at_most(0), number.equals(2), number.at_least(1.5),
+    holding = [field("n").equals(2), field("none").at_most(0), number.equals(2), number.at_least(1.5),
                field("s").equals("7"), field("f").equals(True), field("tags").contains("t"), field("tags").lacks("u"),
                field("none").missing(), unchanged(item)]
     maps.update("k", {}, require=holding)
     failing = {
-        "n must be at least 3": counter("n").at_least(3), "a.x must be at most 1.5": number.at_most(1.5),
-        "is a counter": field("n").at_least(1), "holds an assigned value": counter("a", "x").at_most(0),
-        "not a flag": field("s").equals(True), "a must be missing": field("a").missing(),
+        "n must be at least 3": field("n").at_least(3), "a.x must be at most 1.5": number.at_most(1.5),
+        "f must equal 'x'": field("f").equals("x"), "s must be a set": field("s").lacks("u"),
+        "s must equal True": field("s").equals(True), "a must be missing": field("a").missing(),
     }
     for message, condition in [*failing.items(), (None, unchanged(item)), (None, missing())]:
         with pytest.raises(ombak.ConditionFailed, match=message):
@@ -103,13 +111,43 @@ def test_conditions(db):
     with pytest.raises(ombak.ConditionFailed):
         maps.update("other", {"a": 1}, require=exists())
     assert list(maps.keys()) == ["k"]
+    with pytest.raises(TypeError, match="pass a list"):
+        _ = exists() and missing()
+
+
+@pytest.mark.both_stores
+def test_a_condition_sees_an_assigned_number_with_its_increments(db):
+    maps = db.maps("b")
+    for credit in [70, 60.5]:
+        maps.update("k", {"credit": credit})
+        for _ in range(2):
+            maps.update("k", {"credit": increment(-30)}, require=field("credit").at_least(30))
+        with pytest.raises(ombak.ConditionFailed):
+            maps.update("k", {"credit": increment(-30)}, require=field("credit").at_least(30))
+        assert maps.update_and_get("k", {}, require=field("credit").equals(credit - 60)) == {"credit": credit - 60}
+
+
+def test_forked_processes_and_event_loops_have_their_own_connections(server):
+    db = ombak.Ombak(server.url)
+    db.batch(db.maps("b").prepare_update(str(number), {"n": number}) for number in range(4))
+
+    def read(number):
+        assert all(db.maps("b").get(str(number)) == {"n": number} for _ in range(100))
+
+    processes = [multiprocessing.get_context("fork").Process(target=read, args=[n], daemon=True) for n in range(4)]
+    for action in ["start", "join"]:
+        for process in processes:
+            getattr(process, action)()
+    assert [process.exitcode for process in processes] == [0] * 4
+    counters = ombak.AsyncOmbak(server.url).counters("b")
+    assert [asyncio.run(counters.update_and_get("k", increment())).value for _ in range(2)] == [1, 2]
 
 
 def test_counters_and_sets(db):
     counters = db.counters("b")
     assert counters.update_and_get("k", increment(2**60)).value == 2**60
     with pytest.raises(ombak.ConditionFailed):
-        counters.update("k", increment(), require=counter().at_most(0))
+        counters.update("k", increment(), require=field().at_most(0))
     sets = db.sets("b")
     assert sets.update_and_get("k", remove("a")) is None
     assert sets.update_and_get("k", add("a", "b").remove("b", "c")).value == {"a"}
@@ -124,6 +162,8 @@ def test_plain_objects_never_hide_siblings(db):
     objects.put("k", {"n": 2**70}, meta={"by": "ann"}, indexes={"age_int": 31, "tag_bin": ["a", "b"]})
     assert [item.value for item in objects.find("age_int", 18, 65)] == [{"n": 2**70}]
     assert next(objects.find("tag_bin", "b")).siblings[0].meta == {"by": "ann"}
+    objects.put("k", {"n": 2**70}, context=objects.get("k"))
+    assert next(objects.find("age_int", 31)).siblings[0].meta == {"by": "ann"}
     objects.put("k", b"\xff")
     objects.put("k", "1", content_type="text/plain")
     item = objects.get("k")
@@ -140,7 +180,7 @@ def test_transactions(db):
     accounts.update("ann", {"balance": increment(50)})
     transfer = [
         db.objects("log").prepare_put("1", "paid"),
-        accounts.prepare_update("ann", {"balance": increment(-30)}, require=counter("balance").at_least(30)),
+        accounts.prepare_update("ann", {"balance": increment(-30)}, require=field("balance").at_least(30)),
         accounts.prepare_update("bob", {"balance": increment(30)}),
         accounts.prepare_check("frozen", require=missing()),
     ]
@@ -214,7 +254,7 @@ def test_a_refusal_is_final(db):
     maps = db.maps("b")
     for _ in range(2):
         with pytest.raises(ombak.ConditionFailed):
-            maps.update("k", {"sold": True}, require=counter("n").at_least(1), idempotency_key="sale")
+            maps.update("k", {"sold": True}, require=field("n").at_least(1), idempotency_key="sale")
         maps.update("k", {"n": increment()})
 
 
@@ -232,8 +272,10 @@ def test_errors_tell_an_unknown_outcome_from_a_write_that_was_not_applied(connec
             hasty.batch([hasty.counters(bucket).prepare_update("k", increment()) for bucket in "cd"])
         assert [type(error) for error in failed.value.errors] == [ombak.OutcomeUnknown, ombak.NotApplied]
         proxy.lose("response", 0)
-        counters = connect([dead_url, proxy.url]).counters("b")
-        assert counters.update_and_get("k", increment(), idempotency_key=unknown.value.idempotency_key).value == 1
+        db = connect([dead_url, proxy.url])
+        for bucket, error in [("b", unknown.value), ("c", failed.value.errors[0])]:
+            item = db.counters(bucket).update_and_get("k", increment(), idempotency_key=error.idempotency_key)
+            assert item.value == 1
 
 
 def test_a_watch_reconnects_and_fetches_large_objects(connect, proxy, server):

@@ -8,7 +8,7 @@
 from ._bucket import Change
 from ._bucket_kinds import Counters, Maps, Objects, Sets
 from ._client import AsyncOmbak, Hit, Ombak, SearchPage
-from ._conditions import Condition, counter, exists, field, missing, unchanged
+from ._conditions import Condition, exists, field, missing, unchanged
 from ._drivers import Async, Blocking
 from ._errors import (
     BatchError,
@@ -27,6 +27,6 @@ from ._writes import Write
 __all__ = [
     "Async", "AsyncOmbak", "BatchError", "Blocking", "Change", "Condition", "ConditionFailed", "Counters", "FeedGap",
     "Hit", "Item", "Map", "Maps", "NotApplied", "Objects", "Ombak", "OmbakError", "OutcomeUnknown", "PlainObject",
-    "SearchPage", "Sets", "Sibling", "Siblings", "SiblingsError", "Unavailable", "Write", "add", "counter", "exists",
-    "field", "increment", "missing", "remove", "unchanged", "unset",
+    "SearchPage", "Sets", "Sibling", "Siblings", "SiblingsError", "Unavailable", "Write", "add", "exists", "field",
+    "increment", "missing", "remove", "unchanged", "unset",
 ]

@@ -13,8 +13,8 @@ from ._drivers import D, Emit, Notify, Receive, Steps, Stream, iterator, operati
 from ._errors import FeedGap, NotApplied, Unavailable
 from ._items import Item, decode_item
 from ._session import Outcome, Request, Session, body_of, problem
-from ._wire import Json
-from ._writes import BATCH_ITEMS_MAX, Context, Place, Require, Write, send_write
+from ._wire import Json, Place
+from ._writes import BATCH_ITEMS_MAX, Context, Require, Write, send_write
 
 P = ParamSpec("P")
 T = TypeVar("T", bound=Item[Any])
@@ -37,19 +37,17 @@ class Change(Generic[T]):
 def read_item(session: Session, place: Place, key: str, listed: Json | None = None) -> Steps[Item[Any] | None]:
     """Reads an object, unless `listed` already contains it."""
     if listed is not None and "too_large" not in listed and "error" not in listed:
-        return decode_item(key, listed)
+        return decode_item(place, key, listed)
     try:
-        return _item_of(key, (yield from session.send(Request("GET", place.path("keys", key)))))
+        return _item_of(place, key, (yield from session.send(Request("GET", place.path("keys", key)))))
     except NotApplied as error:
         if error.code != "not_found":
             raise
     return None
 
 
-def _item_of(key: str, response: httpx.Response) -> Item[Any] | None:
-    if response.status_code == 204:
-        return None
-    return decode_item(key, {**body_of(response), "etag": response.headers.get("ETag")})
+def _item_of(place: Place, key: str, response: httpx.Response) -> Item[Any] | None:
+    return decode_item(place, key, {**body_of(response), "etag": response.headers.get("ETag")})
 
 
 def sending(prepare: Callable[Concatenate[Any, P], Write[Any]]) -> operation[P, None]:
@@ -68,7 +66,8 @@ def sending_and_reading(prepare: Callable[Concatenate[Any, P], Write[T]]) -> ope
     @wraps(prepare)
     def send(bucket: Any, /, *args: P.args, **options: P.kwargs) -> Steps[T | None]:
         write = prepare(bucket, *args, **options)
-        return cast("T | None", _item_of(write._key, (yield from send_write(bucket._session, write, returns=True))))
+        response = yield from send_write(bucket._session, write, returns=True)
+        return cast("T | None", _item_of(write._place, write._key, response))
 
     return operation(send)
 
@@ -237,6 +236,6 @@ class Bucket(Generic[D, T]):
             if isinstance(value, timedelta):
                 properties[name] = -(value // timedelta(milliseconds=-1))
             elif name == "expire_at_field" and value:
-                properties[name] = value + self._DEADLINE_SUFFIX
+                properties[name] = value.removesuffix(self._DEADLINE_SUFFIX) + self._DEADLINE_SUFFIX
         request = Request("PATCH", self._place.path("props"), {"props": properties}, outcome=Outcome())
         yield from self._session.send(request)

@@ -8,8 +8,8 @@ from . import _wire as wire
 from ._bucket import Bucket, sending, sending_and_reading
 from ._drivers import D, Stream, iterator
 from ._items import Item, Map, PlainObject, is_json
-from ._values import Increment, SetChange, deadline, encode_map, encode_set_change, encode_update
-from ._writes import Context, Require, Write
+from ._values import Increment, SetChange, assigns, deadline, encode_map, encode_set_change, encode_update
+from ._writes import UNREAD, Context, Require, Write
 
 Term = str | int
 
@@ -25,18 +25,23 @@ class Maps(Bucket[D, Map]):
         """Changes the named fields, also inside nested dicts, and keeps all others. It creates a missing map.
 
         A change is a new value, `increment`, `add`, `remove` or `unset`. With `context`, removals affect only what
-        that read has seen.
+        that read has seen, and the update cannot assign values.
         """
+        if isinstance(changes, Map):
+            raise TypeError("update() takes only the changed fields: to store a map that you have read, use put()")
+        if context is not None and assigns(changes):
+            raise ValueError("an update with a context cannot assign values: leave it out, or require unchanged(item)")
         return Write(self._place, "POST", key, encode_update(changes), context, require, idempotency_key)
 
-    def prepare_put(self, key: str, value: Mapping[str, Any], *, context: Context = None, require: Require = (),
+    def prepare_put(self, key: str, value: Mapping[str, Any], *, context: Context = UNREAD, require: Require = (),
                     idempotency_key: str | None = None) -> Write[Map]:
         """Replaces the whole map. With `context`, it raises ConditionFailed if the map has changed since that read.
 
-        If `value` is a Map that was read from this key, that is the default context.
+        If `value` is the Map that was read from this key, that is the default context. Without any context, the put
+        overwrites the changes of other clients.
         """
         source = context if isinstance(context, Map) else value
-        if context is None and isinstance(value, Map) and value.key == key:
+        if context is UNREAD and isinstance(value, Map) and (value._place, value.key) == (self._place, key):
             context = value
         fields = encode_map(value, source.raw["value"] if isinstance(source, Map) else {})
         return Write(self._place, "PUT", key, {"value": fields}, context, require, idempotency_key)
@@ -54,6 +59,8 @@ class Counters(Bucket[D, Item[int]]):
     def prepare_update(self, key: str, change: Increment, *, require: Require = (),
                        idempotency_key: str | None = None) -> Write[Item[int]]:
         """Applies `increment`."""
+        if not isinstance(change, Increment):
+            raise TypeError("a counter takes increment()")
         return Write(self._place, "POST", key, {"increment": change.amount}, None, require, idempotency_key)
 
     update = sending(prepare_update)
@@ -82,13 +89,17 @@ class Objects(Bucket[D, PlainObject]):
 
     def prepare_put(self, key: str, value: Any, *, content_type: str | None = None,
                     meta: Mapping[str, str | datetime] | None = None,
-                    indexes: Mapping[str, Term | Sequence[Term]] | None = None, context: Context = None,
+                    indexes: Mapping[str, Term | Sequence[Term]] | None = None, context: Context = UNREAD,
                     require: Require = (), idempotency_key: str | None = None) -> Write[PlainObject]:
         """Stores bytes as they are, and other values as JSON. A string is stored as text if `content_type` says so.
 
-        In a bucket with `allow_mult`, the value replaces only the siblings that `context` has seen. The name of a
-        secondary index ends in `_bin` or `_int`.
+        The value replaces the siblings that `context` has seen, and by default keeps the first one's `meta` and
+        `indexes`. The name of a secondary index ends in `_bin` or `_int`.
         """
+        for sibling in context.siblings if isinstance(context, PlainObject) else []:
+            if not sibling.deleted:
+                meta = sibling.meta if meta is None else meta
+                indexes = sibling.indexes if indexes is None else indexes
         content_type = content_type or ("application/octet-stream" if isinstance(value, bytes) else "application/json")
         if not isinstance(value, bytes):
             value = (value if isinstance(value, str) and not is_json(content_type) else wire.dump(value)).encode()

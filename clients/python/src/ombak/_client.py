@@ -12,7 +12,8 @@ from ._drivers import Async, Blocking, D, Steps, operation
 from ._errors import OmbakError
 from ._items import Item
 from ._session import Outcome, Request, Session
-from ._writes import Place, Write, send_batch, send_transaction
+from ._wire import Place
+from ._writes import Write, send_batch, send_transaction
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -73,10 +74,7 @@ class _Client(Generic[D]):
 
     @operation
     def batch(self, writes: Iterable[Write[Any]]) -> Steps[None]:
-        """Applies any number of writes separately, those to one key in order. Raises BatchError if any fails.
-
-        To be able to repeat a write whose outcome is unknown, give it an `idempotency_key`.
-        """
+        """Applies any number of writes separately, those to one key in order. Raises BatchError if any fails."""
         return send_batch(self._session, list(writes))
 
     @operation
@@ -101,7 +99,8 @@ class _Client(Generic[D]):
 
         With `consistent`, the results include every write that was acknowledged before the query.
         """
-        parameters = {"q": query, "sort": sort, "start": start, "limit": limit, "facet": list(facets),
+        facet_names = [facets] if isinstance(facets, str) else list(facets)
+        parameters = {"q": query, "sort": sort, "start": start, "limit": limit, "facet": facet_names,
                       "consistent": consistent, "values": True, "etags": True}
         page = yield from self._session.read(wire.path("search", index) + wire.query(parameters))
         hits = []
@@ -117,7 +116,7 @@ class _Client(Generic[D]):
 
 
 class Ombak(_Client[Blocking]):
-    """A blocking client. Threads can share it."""
+    """A blocking client. Threads and forked processes can share it."""
 
     _DRIVER = Blocking
 

@@ -11,82 +11,71 @@ from ._wire import Json
 
 @dataclass(frozen=True)
 class Condition:
-    """Made by `field`, `counter`, `exists`, `missing` or `unchanged`."""
+    """Made by `field`, `exists`, `missing` or `unchanged`."""
 
     _checks: tuple[tuple[Json, str], ...] = ()
     """The server's conditions, each with the message for its failure."""
     _tag: tuple[str, str] | None = None
     """`if_match` or `if_none_match`, and its value."""
 
+    def __bool__(self) -> bool:
+        raise TypeError("`and`, `or` and `not` do not combine conditions: pass a list, which requires them all")
+
 
 @dataclass(frozen=True)
-class _Target:
+class Field:
     _path: tuple[str, ...]
 
-    def _field(self, kind: str) -> Json:
-        if not self._path:
-            return {}
-        *maps, last = map(wire.from_field_name, self._path)
-        return {"field": [*(f"{name}_map" for name in maps), f"{last}_{kind}"]}
+    def _condition(self, shown: str, *tests: tuple[str, str, Any]) -> Condition:
+        """Each test has the kind of field, the comparison and its operand."""
+        names = list(map(wire.from_field_name, self._path))
+        maps = [f"{name}_map" for name in names[:-1]]
+        message = f"{'.'.join(self._path) or 'the value'} must {shown}"
+        return Condition(tuple(
+            ({"field": [*maps, f"{names[-1]}_{kind}"], test: operand} if names else {test: operand}, message)
+            for kind, test, operand in tests))
 
-    def _compare(self, kind: str, shown: str, **tests: Any) -> Condition:
-        name = ".".join(self._path) or "the value"
-        checks = [({**self._field(kind), test: operand}, f"{name} must {shown}") for test, operand in tests.items()]
-        # The server treats a missing counter as 0, even if the name holds an assigned number.
-        if self._path:
-            rival = "counter" if kind == "register" else "register"
-            advice = "is a counter: use counter()" if rival == "counter" else f"holds an assigned value, not a {kind}"
-            checks.insert(0, ({**self._field(rival), "exists": False}, f"{name} {advice}"))
-        return Condition(tuple(checks))
-
-
-class Counter(_Target):
-    def equals(self, value: int) -> Condition:
-        return self._compare("counter", f"equal {value}", equals=value)
-
-    def at_least(self, value: int) -> Condition:
-        return self._compare("counter", f"be at least {value}", at_least=value)
-
-    def at_most(self, value: int) -> Condition:
-        return self._compare("counter", f"be at most {value}", at_most=value)
-
-
-class Field(_Target):
-    def equals(self, value: str | float | bool | None) -> Condition:
-        """A missing field equals False, and nothing else."""
-        shown = f"equal {value!r}"
-        if isinstance(value, bool):
-            return self._compare("flag", shown, equals=value)
-        text = encode_leaf(value)["register"]
-        if is_number(value):
-            return self._compare("register", shown, at_least=text, at_most=text)
-        return self._compare("register", shown, equals=text)
+    def _compare(self, shown: str, value: float, *tests: str) -> Condition:
+        if not is_number(value):
+            raise TypeError(f"only numbers can be compared by size, not {value!r}")
+        prefix = "sum_" if self._path else ""
+        return self._condition(f"{shown} {value}", *(("register", prefix + test, wire.dump(value)) for test in tests))
 
     def at_least(self, value: float) -> Condition:
-        return self._compare("register", f"be at least {value}", at_least=wire.dump(value))
+        """Compares a number or a counter. A missing field counts as 0."""
+        return self._compare("be at least", value, "at_least")
 
     def at_most(self, value: float) -> Condition:
-        return self._compare("register", f"be at most {value}", at_most=wire.dump(value))
+        """Compares a number or a counter. A missing field counts as 0."""
+        return self._compare("be at most", value, "at_most")
+
+    def equals(self, value: str | float | bool | None) -> Condition:
+        """A missing field equals 0 and False."""
+        shown = f"equal {value!r}"
+        if isinstance(value, bool):
+            return self._condition(shown, ("flag", "equals", value), ("register", "exists", False))
+        if isinstance(value, int | float):
+            return self._compare("equal", value, "at_least", "at_most")
+        if not (value is None or isinstance(value, str)):
+            raise TypeError(f"a field cannot be compared with {value!r}")
+        text = encode_leaf(value)["register"]
+        return self._condition(shown, ("register", "equals", text), ("counter", "exists", False))
 
     def contains(self, member: str) -> Condition:
-        return self._compare("set", f"contain {member!r}", contains=wire.from_name(member))
+        return self._condition(f"contain {member!r}", ("set", "contains", wire.from_name(member)))
 
     def lacks(self, member: str) -> Condition:
-        return self._compare("set", f"lack {member!r}", lacks=wire.from_name(member))
+        """Fails for a list or another assigned value, because the server cannot look inside it."""
+        assigned = [("register", "exists", False)] if self._path else []
+        return self._condition(f"be a set without {member!r}", ("set", "lacks", wire.from_name(member)), *assigned)
 
     def missing(self) -> Condition:
-        message = f"{'.'.join(self._path) or 'the object'} must be missing"
-        return Condition(tuple(({**self._field(kind), "exists": False}, message) for kind in KINDS))
+        return self._condition("be missing", *((kind, "exists", False) for kind in KINDS))
 
 
 def field(*path: str) -> Field:
-    """An assigned value or a set, by the names that lead to it. Without names, this is the object itself."""
+    """A field of a map, by the names that lead to it. Without names, this is the counter or set itself."""
     return Field(path)
-
-
-def counter(*path: str) -> Counter:
-    """A counter, by the names that lead to it. Without names, this is the object itself. A missing counter is 0."""
-    return Counter(path)
 
 
 def exists() -> Condition:
@@ -101,6 +90,8 @@ def missing() -> Condition:
 
 def unchanged(item: Item[Any]) -> Condition:
     """Nobody has written to the object since this item was read."""
+    if not isinstance(item, Item):
+        raise TypeError("unchanged() needs an item: for an object that did not exist, use missing()")
     if "etag" not in item.raw:
         raise ValueError("an item from a watch has no version: read the object with get()")
     return Condition(_tag=("if_match", item.raw["etag"]))

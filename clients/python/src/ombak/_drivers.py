@@ -3,7 +3,9 @@
 Each operation is written once, as a generator that yields the effects below and performs no I/O itself.
 """
 
+import asyncio
 import inspect
+import os
 import ssl
 import time
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
@@ -11,7 +13,6 @@ from dataclasses import dataclass
 from functools import wraps
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, overload
 
-import anyio
 import httpx
 
 P = ParamSpec("P")
@@ -78,7 +79,15 @@ class Blocking:
     """The type argument of the buckets of Ombak, as in `Maps[Blocking]`."""
 
     def __init__(self, verify: ssl.SSLContext | bool) -> None:
-        self._http = httpx.Client(verify=verify, limits=_LIMITS)
+        self._verify = verify
+        self._pools: dict[int, httpx.Client] = {}
+
+    @property
+    def _http(self) -> httpx.Client:
+        # After a fork, two processes must not read responses from one connection.
+        if os.getpid() not in self._pools:
+            self._pools.setdefault(os.getpid(), httpx.Client(verify=self._verify, limits=_LIMITS))
+        return self._pools[os.getpid()]
 
     def _run(self, steps: Steps[R]) -> R:
         [result] = self._iterate(_emit_result(steps))
@@ -120,7 +129,18 @@ class Async:
     """The type argument of the buckets of AsyncOmbak, as in `Maps[Async]`."""
 
     def __init__(self, verify: ssl.SSLContext | bool) -> None:
-        self._http = httpx.AsyncClient(verify=verify, limits=_LIMITS)
+        self._verify = verify
+        self._pools: dict[asyncio.AbstractEventLoop, httpx.AsyncClient] = {}
+
+    @property
+    def _http(self) -> httpx.AsyncClient:
+        # A connection works only in the event loop that has opened it.
+        loop = asyncio.get_running_loop()
+        if loop not in self._pools:
+            for other in [other for other in list(self._pools) if other.is_closed()]:
+                self._pools.pop(other, None)
+            self._pools[loop] = httpx.AsyncClient(verify=self._verify, limits=_LIMITS)
+        return self._pools[loop]
 
     async def _run(self, steps: Steps[R]) -> R:
         [result] = [result async for result in self._iterate(_emit_result(steps))]
@@ -138,7 +158,7 @@ class Async:
                     if inspect.isawaitable(pending := effect.function()):
                         await pending
                 elif isinstance(effect, Sleep):
-                    await anyio.sleep(effect.seconds)
+                    await asyncio.sleep(effect.seconds)
                 else:
                     try:
                         if isinstance(effect, Send):

@@ -7,7 +7,7 @@ from typing import Any, Generic, TypeVar
 from . import _wire as wire
 from ._errors import SiblingsError
 from ._values import decode_map, decode_set, parse_or
-from ._wire import Json
+from ._wire import Json, Place
 
 T_co = TypeVar("T_co", covariant=True)
 
@@ -15,7 +15,8 @@ T_co = TypeVar("T_co", covariant=True)
 class Item(Generic[T_co]):
     """An object as it was read. Pass it as `context` to a write that removes or replaces what you read."""
 
-    def __init__(self, key: str, raw: Json, value: T_co) -> None:
+    def __init__(self, place: Place, key: str, raw: Json, value: T_co) -> None:
+        self._place = place
         self.key = key
         self.raw = raw
         """The object as the JSON API returned it."""
@@ -35,9 +36,9 @@ class Item(Generic[T_co]):
 class Map(dict[str, Any], Item[Json]):
     """A map. It is both an Item and the dict of its fields."""
 
-    def __init__(self, key: str, raw: Json) -> None:
+    def __init__(self, place: Place, key: str, raw: Json) -> None:
         dict.__init__(self, decode_map(raw["value"]))
-        Item.__init__(self, key, raw, {})
+        Item.__init__(self, place, key, raw, {})
 
     @property
     def value(self) -> Json:
@@ -58,9 +59,9 @@ class Sibling:
 class PlainObject(Item[Any]):
     """A plain object. It has several siblings after concurrent puts, if its bucket has `allow_mult`."""
 
-    def __init__(self, key: str, raw: Json) -> None:
+    def __init__(self, place: Place, key: str, raw: Json) -> None:
         self.siblings = [_sibling(sibling) for sibling in raw["siblings"]]
-        super().__init__(key, raw, self.siblings)
+        super().__init__(place, key, raw, self.siblings)
 
     @property
     def value(self) -> Any:
@@ -92,15 +93,15 @@ def _sibling(raw: Json) -> Sibling:
     return Sibling(value, content_type, meta, indexes, raw.get("deleted", False))
 
 
-def decode_item(key: str, raw: Json) -> Item[Any] | None:
+def decode_item(place: Place, key: str, raw: Json) -> Item[Any] | None:
     match raw["type"]:
         case None:
             return None
         case "map":
-            return Map(key, raw)
+            return Map(place, key, raw)
         case "object":
-            return PlainObject(key, raw)
+            return PlainObject(place, key, raw)
         case "set" | "gset":
-            return Item(key, raw, decode_set(raw["value"]))
+            return Item(place, key, raw, decode_set(raw["value"]))
         case _:
-            return Item(key, raw, int(raw["value"]))
+            return Item(place, key, raw, int(raw["value"]))

@@ -17,6 +17,7 @@ from ._errors import ConditionFailed, NotApplied, OmbakError, OutcomeUnknown, Un
 from ._values import parse_or
 from ._wire import Json
 
+_URL = re.compile(r"https?://([\w.-]+|\[[\w:.]+\])(:\d{1,5})?(/[^?#\s]*)?")
 _PAUSE_MIN = 0.05
 _PAUSE_MAX = 1.0
 # With several servers, a former primary may still serve old data, so the choice is checked this often.
@@ -48,10 +49,11 @@ class Outcome:
     def note(self, error: OmbakError) -> None:
         self._is_uncertain |= error.code in _UNCERTAIN
 
-    def conclude(self, error: OmbakError) -> OmbakError:
+    def conclude(self, error: OmbakError, idempotency_key: str | None = None) -> OmbakError:
         if not self._is_uncertain or error.code in _FINAL or not isinstance(error, NotApplied):
             return error
-        unknown = OutcomeUnknown(f"the write may have been applied: {error}", error.code, self.idempotency_key)
+        key = idempotency_key or self.idempotency_key
+        unknown = OutcomeUnknown(f"the write may have been applied: {error}", error.code, key)
         unknown.__cause__ = error
         return unknown
 
@@ -76,7 +78,7 @@ class Session:
     def __init__(self, urls: str | Sequence[str], user: str | None, password: str | None, timeout: float,
                  on_retry: Callable[[OmbakError], object] | None) -> None:
         self._urls = [url.rstrip("/") for url in ([urls] if isinstance(urls, str) else urls)]
-        if not self._urls or not all(re.fullmatch(r"https?://[^@?#]+", url) for url in self._urls):
+        if not self._urls or not all(_URL.fullmatch(url) for url in self._urls):
             raise ValueError("a server's URL must look like http://127.0.0.1:8098, without a login")
         if not 0 < timeout <= 1800:
             raise ValueError("timeout must be at most 1800 seconds, because the server forgets idempotency keys")

@@ -100,7 +100,14 @@ def encode_leaf(value: Any) -> Json:
 
 
 def encode_set_change(change: SetChange) -> Json:
+    if not isinstance(change, SetChange):
+        raise TypeError("a set takes add() or remove()")
     return {"add": list(map(wire.from_name, change.added)), "remove": list(map(wire.from_name, change.removed))}
+
+
+def assigns(changes: Mapping[str, Any]) -> bool:
+    return any(assigns(change) if isinstance(change, Mapping) else not isinstance(change, Increment | SetChange | Unset)
+               for change in changes.values())
 
 
 def encode_update(changes: Mapping[str, Any]) -> Json:
@@ -190,11 +197,10 @@ def _decode_field(fields: Json) -> Any:
         data = wire.to_bytes(values["register"])
         text = wire.from_bytes(data)
         values["register"] = text if isinstance(text, str) else data
-        if isinstance(text, str) and _LOOKS_LIKE_JSON.fullmatch(text):
-            if values.get("flag"):
-                del values["flag"]
-            else:
-                values["register"] = parse_or(text, text)
+        if values.get("flag"):
+            del values["flag"]
+        elif isinstance(text, str) and _LOOKS_LIKE_JSON.fullmatch(text):
+            values["register"] = parse_or(text, text)
     if "counter" in values:
         values["counter"] = int(values["counter"])
         if values.get("register") is None or is_number(values["register"]):

@@ -4,6 +4,7 @@ import json
 import math
 from base64 import b64decode, b64encode
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Any
 from urllib.parse import quote
 
@@ -68,6 +69,15 @@ def path(*names: str) -> str:
         return "/" + quote(BASE64.encode() + b64encode(data) if is_special else data, safe="")
 
     return "".join(map(segment, names))
+
+
+@dataclass(frozen=True)
+class Place:
+    bucket_type: str
+    bucket: str
+
+    def path(self, *names: str) -> str:
+        return path("types", self.bucket_type, "buckets", self.bucket, *names)
 
 
 def query(parameters: Mapping[str, Any]) -> str:

@@ -1,36 +1,27 @@
 """Sends writes: alone, as a transaction or as a batch."""
 
 import re
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
-from itertools import groupby
+from collections.abc import Sequence
 from typing import Any, Generic, TypeVar
 from uuid import uuid4
 
 import httpx
 
 from . import _wire as wire
-from ._conditions import Condition
+from ._conditions import Condition, missing
 from ._drivers import Steps
 from ._errors import BatchError, NotApplied, OmbakError, Unavailable
 from ._items import Item
 from ._session import Outcome, Request, Session, problem
-from ._wire import Json
+from ._wire import Json, Place
 
 T_co = TypeVar("T_co", covariant=True)
 Context = Item[Any] | str | None
-Require = Condition | Sequence[Condition]
+"""An earlier read. None stands for a read that found nothing."""
+Require = Condition | Sequence[Condition] | None
+UNREAD: Any = ...
 BATCH_ITEMS_MAX = 1000
 _BATCH_BYTES_MAX = 8 << 20
-
-
-@dataclass(frozen=True)
-class Place:
-    bucket_type: str
-    bucket: str
-
-    def path(self, *names: str) -> str:
-        return wire.path("types", self.bucket_type, "buckets", self.bucket, *names)
 
 
 class Write(Generic[T_co]):
@@ -44,26 +35,27 @@ class Write(Generic[T_co]):
         self._key = key
         self._body = body
         self._idempotency_key = _checked(idempotency_key)
-        if isinstance(context, Item) and context.key != key:
-            raise ValueError(f"the context belongs to {context.key!r}, not to {key!r}")
-        if context is not None:
+        if isinstance(context, Item) and (context._place, context.key) != (place, key):
+            raise ValueError(f"the context belongs to {context.key!r} in {context._place.bucket!r}")
+        if isinstance(context, Item | str):
             body["context"] = context.context if isinstance(context, Item) else context
-        conditions = [require] if isinstance(require, Condition) else list(require)
+        conditions = [require] if isinstance(require, Condition) else list(require or ())
+        if context is None and method == "PUT":
+            conditions.append(missing())
         if method is None and not conditions:
             raise ValueError("a check needs a condition")
         checks = [check for condition in conditions for check in condition._checks]
         self._messages = [message for _, message in checks]
         if checks:
             body["require"] = [check for check, _ in checks]
-        tags = [condition._tag for condition in conditions if condition._tag]
+        tags = {condition._tag for condition in conditions if condition._tag}
         if len(tags) > 1:
             raise ValueError("a write takes only one of exists(), missing() and unchanged()")
         self._tags = dict(tags)
 
     def _entry(self) -> Json:
         deletion = {"delete": True} if self._method == "DELETE" else {}
-        own_key = {"idempotency_key": self._idempotency_key} if self._idempotency_key else {}
-        return {"key": wire.from_name(self._key), **self._body, **self._tags, **deletion, **own_key}
+        return {"key": wire.from_name(self._key), **self._body, **self._tags, **deletion}
 
     def _explain(self, body: Json) -> OmbakError:
         if "condition" in body:
@@ -94,6 +86,8 @@ def send_write(session: Session, write: Write[Any], returns: bool = False) -> St
 def send_transaction(session: Session, writes: Sequence[Write[Any]], idempotency_key: str | None) -> Steps[None]:
     if not writes:
         return
+    if any(write._idempotency_key for write in writes):
+        raise ValueError("pass the idempotency key to the transaction, not to its writes")
     entries = [
         {**write._entry(), "bucket_type": wire.from_name(write._place.bucket_type),
          "bucket": wire.from_name(write._place.bucket)} for write in writes
@@ -108,7 +102,7 @@ def send_batch(session: Session, writes: Sequence[Write[Any]]) -> Steps[None]:
     if any(write._method is None for write in writes):
         raise ValueError("only a transaction can contain checks")
     errors: list[OmbakError | None] = []
-    for chunk in list(_chunks(writes)):
+    for chunk in _chunks(writes):
         if not (yield from _send_chunk(session, chunk, errors)):
             errors += [NotApplied("an earlier part of the batch has failed", "skipped")] * (len(writes) - len(errors))
             break
@@ -116,26 +110,28 @@ def send_batch(session: Session, writes: Sequence[Write[Any]]) -> Steps[None]:
         raise BatchError(f"{len(failed)} of {len(writes)} writes have failed, the first with: {failed[0]}", errors)
 
 
-def _chunks(writes: Sequence[Write[Any]]) -> Iterable[list[Write[Any]]]:
-    for _, of_bucket in groupby(writes, lambda write: write._place):
-        chunk: list[Write[Any]] = []
-        total = 0
-        for write in of_bucket:
-            size = len(wire.dump(write._entry()).encode())
-            if chunk and (len(chunk) == BATCH_ITEMS_MAX or total + size > _BATCH_BYTES_MAX):
-                yield chunk
-                chunk = []
-                total = 0
-            chunk.append(write)
-            total += size
-        yield chunk
+def _chunks(writes: Sequence[Write[Any]]) -> list[list[Write[Any]]]:
+    """A request names each key only once, so that a retry cannot reorder the writes to a key."""
+    chunks: list[dict[str, Write[Any]]] = []
+    place = None
+    total = 0
+    for write in writes:
+        size = len(wire.dump(write._entry()).encode())
+        is_full = place != write._place or len(chunks[-1]) == BATCH_ITEMS_MAX or total + size > _BATCH_BYTES_MAX
+        if is_full or write._key in chunks[-1]:
+            chunks.append({})
+            place = write._place
+            total = 0
+        chunks[-1][write._key] = write
+        total += size
+    return [list(chunk.values()) for chunk in chunks]
 
 
 def _send_chunk(session: Session, writes: list[Write[Any]], errors: list[OmbakError | None]) -> Steps[bool]:
     """Appends the result of each write to `errors`. Returns whether later writes may follow."""
-    request = _request("POST", writes[0]._place.path("write"), {"writes": [write._entry() for write in writes]}, None)
-    # Its key is of no use to the application, which cannot send the same request again.
-    outcome = request.outcome = Outcome()
+    keys = [write._idempotency_key or str(uuid4()) for write in writes]
+    entries = [{**write._entry(), "idempotency_key": key} for write, key in zip(writes, keys, strict=True)]
+    outcome = Outcome()
     results: dict[int, OmbakError | None] = {}
 
     def review(body: Json) -> OmbakError | None:
@@ -150,12 +146,13 @@ def _send_chunk(session: Session, writes: list[Write[Any]], errors: list[OmbakEr
                 results[index] = error
         return transient
 
-    request.review = review
+    target = writes[0]._place.path("write") + wire.query({"final": True, "ignore_absent": True})
     failure = None
     try:
-        yield from session.send(request)
+        yield from session.send(Request("POST", target, {"writes": entries}, outcome=outcome, review=review))
     except OmbakError as error:
-        failure = error
-    final = (results.get(index, failure) for index in range(len(writes)))
-    errors.extend(error and outcome.conclude(error) for error in final)
+        failure = error.__cause__ if isinstance(error.__cause__, OmbakError) else error
+    for index, key in enumerate(keys):
+        result = results.get(index, failure)
+        errors.append(result and outcome.conclude(result, key))
     return failure is None
