@@ -72,13 +72,15 @@ class Proxy(socketserver.ThreadingTCPServer):
         self.server = server
         self.url = f"http://127.0.0.1:{self.server_address[1]}"
         self.fault = lambda direction, data: None
+        self.clients = []
         threading.Thread(target=self.serve_forever, args=[0.02], daemon=True).start()
 
     def __exit__(self, *_):
         self.shutdown()
         self.server_close()
 
-    def finish_request(self, client, _):
+    def finish_request(self, client, address):
+        self.clients.append(address)
         with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.server.port)) as server:
             threading.Thread(target=self.forward, args=["request", client, server], daemon=True).start()
             self.forward("response", server, client)

@@ -127,19 +127,14 @@ def test_a_condition_sees_an_assigned_number_with_its_increments(db):
         assert maps.update_and_get("k", {}, require=field("credit").equals(credit - 60)) == {"credit": credit - 60}
 
 
-def test_forked_processes_and_event_loops_have_their_own_connections(server):
-    db = ombak.Ombak(server.url)
-    db.batch(db.maps("b").prepare_update(str(number), {"n": number}) for number in range(4))
-
-    def read(number):
-        assert all(db.maps("b").get(str(number)) == {"n": number} for _ in range(100))
-
-    processes = [multiprocessing.get_context("fork").Process(target=read, args=[n], daemon=True) for n in range(4)]
-    for action in ["start", "join"]:
-        for process in processes:
-            getattr(process, action)()
-    assert [process.exitcode for process in processes] == [0] * 4
-    counters = ombak.AsyncOmbak(server.url).counters("b")
+def test_forked_processes_and_event_loops_have_their_own_connections(proxy):
+    maps = ombak.Ombak(proxy.url).maps("b")
+    maps.get("k")
+    child = multiprocessing.get_context("fork").Process(target=maps.update, args=["k", {"n": 1}])
+    child.start()
+    child.join()
+    assert (maps.get("k"), len(proxy.clients)) == ({"n": 1}, 2)
+    counters = ombak.AsyncOmbak(proxy.url).counters("b")
     assert [asyncio.run(counters.update_and_get("k", increment())).value for _ in range(2)] == [1, 2]
 
 
