@@ -87,9 +87,9 @@ pub(super) async fn report(args: &StatusArgs, data_dir: &Path) -> Result<Outcome
     for file in damaged {
         counts.push_str(&format!("{file} is damaged, and some requests fail: see `ombak repair --help`\n"));
     }
-    let (state, until) = match &failure {
-        Some(failure) if failure.ends_with(RESUMES_BY_ITSELF) => ("cannot write for now", "until then"),
-        _ => ("has failed", "until it is restarted"),
+    let until = match &failure {
+        Some(failure) if failure.ends_with(RESUMES_BY_ITSELF) => "until then",
+        _ => "until it is restarted",
     };
     let text = match failure {
         None if is_summary => {
@@ -99,7 +99,7 @@ pub(super) async fn report(args: &StatusArgs, data_dir: &Path) -> Result<Outcome
             "Ombak {version} is running on data directory {data_dir} as process {process_id} for {uptime_s} s\n{counts}"
         ),
         Some(failure) => format!(
-            "The store of data directory {data_dir} {state}; Ombak {version}, process {process_id}, started \
+            "The store of data directory {data_dir} has failed; Ombak {version}, process {process_id}, started \
              {uptime_s} s ago, answers reads\n{counts}{failure}\nNothing can be written {until}\n"
         ),
     };
