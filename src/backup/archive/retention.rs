@@ -51,11 +51,13 @@ impl Retention {
     }
 }
 
-/// `withdrawn` is the result of the last call: since when the bases before a position are withdrawn.
+/// `withdrawn` is the result of the last call: since when the bases before a position are withdrawn. The caller also
+/// keeps `counter`, so that stranded writes are downloaded only once.
 pub(super) async fn prune(
     history: &History,
     retention: Retention,
     mut withdrawn: Option<(Moment, u64)>,
+    counter: &mut WriteCounter,
 ) -> Result<Option<(Moment, u64)>, ArchiveError> {
     let began = Instant::now();
     withdrawn.iter_mut().for_each(|(since, _)| *since = retention.now.min(*since));
@@ -68,7 +70,7 @@ pub(super) async fn prune(
         let position = before.min(first_kept);
         delete_parts_before(history, position, kept).await?;
         let tree = TreeReader::new(history.storage()).read_all().await?;
-        let merge_start = logs_for_merges(history.storage(), &tree, retention).await?.remove(&history.id);
+        let merge_start = logs_for_merges(history.storage(), &tree, retention, counter).await?.remove(&history.id);
         delete_log(history, position.min(merge_start.unwrap_or(u64::MAX))).await?;
         // Others may have been withdrawn meanwhile.
         withdrawn = (before < first_kept).then_some(withdrawal);
@@ -78,7 +80,11 @@ pub(super) async fn prune(
 
 /// Applies the retention to the histories that `own` has superseded. Their records and marks stay, so that the tree
 /// stays connected. Their data is deleted in one step, a grace period after it has left the retention period.
-pub(super) async fn prune_superseded(own: &History, retention: Retention) -> Result<(), ArchiveError> {
+pub(super) async fn prune_superseded(
+    own: &History,
+    retention: Retention,
+    counter: &mut WriteCounter,
+) -> Result<(), ArchiveError> {
     let storage = own.storage();
     if History::all(storage).await?.len() < 2 {
         return Ok(());
@@ -87,7 +93,7 @@ pub(super) async fn prune_superseded(own: &History, retention: Retention) -> Res
     let is_undisputed = |node: &&Node| tree.is_current(node) && conflict(&tree, node, true).is_none();
     let Some(current) = tree.node(own.id).filter(is_undisputed) else { return Ok(()) };
     let needed = needed_ancestry(own, &tree, current, retention).await?;
-    let merge_starts = logs_for_merges(storage, &tree, retention).await?;
+    let merge_starts = logs_for_merges(storage, &tree, retention, counter).await?;
     let mut result = Ok(());
     let is_period_covered = needed.len() < tree.ancestry(current).count();
     for Cut { node, after, .. } in cut_off(&tree, current) {
@@ -117,6 +123,7 @@ async fn logs_for_merges(
     storage: &Storage,
     tree: &Tree,
     retention: Retention,
+    counter: &mut WriteCounter,
 ) -> Result<BTreeMap<u64, u64>, ArchiveError> {
     let mut starts = BTreeMap::new();
     let mut keep = |history: u64, after: u64| {
@@ -126,7 +133,7 @@ async fn logs_for_merges(
         let mut others = tree.current(current.place().line);
         others.retain(|other| other.id != current.id);
         for cut in cut_off_at(tree, current, retention.now.minus(retention.age_max())) {
-            if WriteCounter::default().stranded(storage, cut).await?.is_some() {
+            if counter.stranded(storage, cut).await?.is_some() {
                 keep(cut.node.id, cut.after.unwrap_or(0));
                 others.push(cut.node);
             }

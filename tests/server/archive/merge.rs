@@ -23,7 +23,10 @@ pub(super) struct Fork {
 
 impl Fork {
     pub fn after(env: Env, prepare: impl FnOnce(&Server)) -> Self {
-        let site = Site::in_directory();
+        Self::at(Site::in_directory(), env, prepare)
+    }
+
+    pub fn at(site: Site, env: Env, prepare: impl FnOnce(&Server)) -> Self {
         let original = site.primary("loser", env);
         prepare(&original);
         stop(original);

@@ -5,7 +5,7 @@ use std::process::Output;
 use serde_json::json;
 
 use super::merge::{Fork, add, post, value};
-use super::{status, wait_for_status};
+use super::{Site, status, wait_for_status};
 use crate::archives::*;
 use crate::dumps::succeeded;
 use crate::support::{Server, text, wait_until};
@@ -110,6 +110,26 @@ fn retention_keeps_the_log_that_a_merge_needs() {
 
     succeeded(fork.site.archive(&["dismiss", "--history", &fork.history]));
     write_until("the log is pruned", &|| !first_segment.exists());
+}
+
+#[test]
+fn retention_does_not_download_stranded_writes_at_every_check() {
+    let mut fork = Fork::at(Site::new(), &[], |_| ());
+    add(&fork.loser, "k", None, 1);
+    fork.resolve();
+    fork.loser.kill();
+    let segment = files(&fork.site.pieces.join(&fork.history).join("log")).pop().unwrap();
+    let downloads = |site: &Site| site.s3.requests(&["GET", segment.file_name().unwrap().to_str().unwrap()]).len();
+    let earlier = downloads(&fork.site);
+    // The retention is checked four times in each base interval.
+    fork.restart_winner(&[("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "1s")]);
+    wait_until("there are several new base backups", || {
+        add(&fork.winner, "k", None, 1);
+        fork.winner.logged("a new base backup").len() >= 5
+    });
+    // The status report and the retention each count the stranded writes once.
+    let count = downloads(&fork.site) - earlier;
+    assert!((1..=2).contains(&count), "{count} downloads");
 }
 
 #[test]

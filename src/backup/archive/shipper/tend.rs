@@ -17,6 +17,7 @@ use crate::backup::archive::lineage::Lineage;
 use crate::backup::archive::names::Point;
 use crate::backup::archive::retention::{Retention, delete_parts, is_retired, prune, prune_superseded};
 use crate::backup::archive::time::Moment;
+use crate::backup::archive::write_count::WriteCounter;
 use crate::backup::dump::Backup;
 use crate::support::budget::{Allowance, MemoryBudget};
 use crate::support::spill::Spill;
@@ -54,6 +55,7 @@ impl Shipper {
 
     /// This does not depend on base backups, because they fail while the archive is full.
     pub(super) async fn apply_retention(&self, history: &History) -> Infallible {
+        let mut counter = WriteCounter::default();
         loop {
             if !wall_clock::is_confirmed() {
                 sleep(self.check_interval()).await;
@@ -61,10 +63,10 @@ impl Shipper {
             }
             let withdrawn = self.lineage.get().and_then(|lineage| lineage.withdrawn);
             let retention = Retention { period: self.options.retention, now: Moment::now() };
-            let pruned = prune(history, retention, withdrawn).await.and_then(|now| {
+            let pruned = prune(history, retention, withdrawn, &mut counter).await.and_then(|now| {
                 if now == withdrawn { Ok(()) } else { self.remember(|lineage| lineage.withdrawn = now) }
             });
-            let pruned = pruned.and(prune_superseded(history, retention).await);
+            let pruned = pruned.and(prune_superseded(history, retention, &mut counter).await);
             self.progress().note(Job::Retention, pruned.as_ref().err());
             // Marks are tiny, so it does not matter if a locked bucket keeps them.
             drop(history.delete_outdated_marks().await);

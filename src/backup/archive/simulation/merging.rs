@@ -17,7 +17,7 @@ use crate::backup::archive::merge::{ConcurrentLog, StrandedLog};
 use crate::backup::archive::plan::Leg;
 use crate::backup::archive::retention::{Retention, prune, prune_superseded};
 use crate::backup::archive::tree::TreeReader;
-use crate::backup::archive::write_count::{dismiss, mark_merged};
+use crate::backup::archive::write_count::{WriteCounter, dismiss, mark_merged};
 use crate::domain::cell::{Cell, CellKey, CounterShare, Element, Path, Payload};
 use crate::domain::delta::Delta;
 use crate::domain::divergence::{Divergence, MergeRules, mark_replacement};
@@ -115,14 +115,15 @@ fn maybe_replace(cluster: &Cluster, host: &Host) -> Writes {
 async fn apply_retention(cluster: &Cluster, primary: &Host, pause: Duration) {
     let history = History::new(cluster.storage.clone(), primary.history());
     let mut withdrawn = None;
+    let mut counter = WriteCounter::default();
     for _ in 0..2 {
         primary.write();
         let lineage = primary.disk.lock().lineage.clone().unwrap();
         primary.process().unwrap().server.local.shipper.upload_base(&history, &lineage).await.unwrap();
         cluster.hosts.iter().for_each(|host| host.state.lock().clock_offset += pause);
         let retention = Retention { period: RETENTION, now: primary.now() };
-        withdrawn = prune(&history, retention, withdrawn).await.unwrap();
-        prune_superseded(&history, retention).await.unwrap();
+        withdrawn = prune(&history, retention, withdrawn, &mut counter).await.unwrap();
+        prune_superseded(&history, retention, &mut counter).await.unwrap();
     }
     cluster.world.count("applications of the retention");
 }
