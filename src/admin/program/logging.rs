@@ -1,18 +1,14 @@
 //! Writes the log, and sets up the export of spans.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
-use std::collections::HashMap;
 use std::error::Error;
 use std::io::{self, IsTerminal, Write};
 use std::panic::PanicHookInfo;
-use std::sync::{LazyLock, Mutex, PoisonError};
-use std::time::Instant;
 
 use crate::admin::cli::escaped;
 use crate::admin::config::{Config, LogFormat};
 use crate::support::telemetry::log_queue::{self, Stream};
-use crate::support::telemetry::rate_limit::{LINES_MAX, WINDOW};
-use tracing::callsite::Identifier;
+use crate::support::telemetry::rate_limit::{LINES_MAX, admit_statement};
 use tracing::{Level, Metadata};
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
@@ -62,7 +58,6 @@ fn log_panic(panic: &PanicHookInfo<'_>) {
 
 /// Whether an event is logged. Each statement may log only a limited number of warnings or errors per minute.
 fn is_written(event: &Metadata<'_>) -> bool {
-    static WINDOWS: LazyLock<Mutex<HashMap<Identifier, (Instant, u32)>>> = LazyLock::new(Mutex::default);
     // Cassandra adds warnings to its responses, and one read of a set with many deletions can cause hundreds.
     let is_from_cassandra = event.target().starts_with("scylla") && event.fields().field("warning").is_some();
     let lines_max = match *event.level() {
@@ -72,18 +67,7 @@ fn is_written(event: &Metadata<'_>) -> bool {
         Level::INFO => return !event.target().starts_with("object_store"),
         _ => return true,
     };
-    let now = Instant::now();
-    let mut windows = WINDOWS.lock().unwrap_or_else(PoisonError::into_inner);
-    let (began, lines) = windows.entry(event.callsite()).or_insert((now, 0));
-    if now.saturating_duration_since(*began) >= WINDOW {
-        *began = now;
-        *lines = 0;
-    }
-    *lines = lines.saturating_add(1);
-    if *lines > lines_max {
-        log_queue::note_repeated();
-    }
-    *lines <= lines_max
+    admit_statement(event.callsite(), lines_max)
 }
 
 /// The export of spans. There is none unless `otlp_endpoint` is set.

@@ -3,10 +3,12 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-pub(crate) const WINDOW: Duration = Duration::from_secs(60);
+use tracing::callsite::Identifier;
+
+const WINDOW: Duration = Duration::from_secs(60);
 /// The lines of one kind in a window.
 pub(crate) const LINES_MAX: u32 = 100;
 /// The lines in a window about one client and subject, so that they do not hide the others.
@@ -33,19 +35,31 @@ impl RateLimit {
 
     /// If a line may be logged, returns the number of those that were left out since the last one.
     pub(super) fn admit(&self, address: IpAddr, subject: impl Hash, now: Instant) -> Option<u64> {
-        let window = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if window.ends.is_none_or(|ends| now >= ends) {
-            *window = Window { ends: Some(now + WINDOW), suppressed: window.suppressed, ..Window::default() };
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).admit((address, subject), LINES_MAX, REPEATS_MAX, now)
+    }
+}
+
+/// Whether a logging statement may write another line, if it is allowed `lines_max` in each window.
+pub(crate) fn admit_statement(statement: Identifier, lines_max: u32) -> bool {
+    static WINDOWS: LazyLock<Mutex<HashMap<Identifier, Window>>> = LazyLock::new(Mutex::default);
+    let mut windows = WINDOWS.lock().unwrap_or_else(PoisonError::into_inner);
+    windows.entry(statement).or_default().admit((), lines_max, lines_max, Instant::now()).is_some()
+}
+
+impl Window {
+    fn admit(&mut self, subject: impl Hash, lines_max: u32, repeats_max: u32, now: Instant) -> Option<u64> {
+        if self.ends.is_none_or(|ends| now >= ends) {
+            *self = Self { ends: Some(now + WINDOW), suppressed: self.suppressed, ..Self::default() };
         }
-        if window.lines < LINES_MAX {
-            let repeats = window.repeats.entry(window.hasher.hash_one((address, subject))).or_default();
-            if *repeats < REPEATS_MAX {
+        if self.lines < lines_max {
+            let repeats = self.repeats.entry(self.hasher.hash_one(subject)).or_default();
+            if *repeats < repeats_max {
                 *repeats += 1;
-                window.lines += 1;
-                return Some(std::mem::take(&mut window.suppressed));
+                self.lines += 1;
+                return Some(std::mem::take(&mut self.suppressed));
             }
         }
-        window.suppressed += 1;
+        self.suppressed += 1;
         super::log_queue::note_repeated();
         None
     }
