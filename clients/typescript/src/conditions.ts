@@ -20,14 +20,18 @@ export class Condition {
   }
 }
 
-/** A field of a map, by the names that lead to it. Without names, this is the counter or set itself. */
+/**
+ * A field of a map, by the names that lead to it. Without names, this is the counter or set itself. A comparison fails
+ * if the field holds a value of another type.
+ */
 export function field(...path: string[]) {
   const { stringify, fromName } = wire;
   const names = path.map(wire.fromFieldName);
   const maps = names.slice(0, -1).map((name) => `${name}_map`);
 
-  /** Each test has the kind of field, the comparison and its operand. */
-  function condition(shown: string, ...tests: [string, string, unknown][]): Condition {
+  /** The name may be stored only as `kinds`. Each test has the kind of field, the comparison and its operand. */
+  function condition(shown: string, kinds: string[], ...tests: [string, string, unknown][]): Condition {
+    for (const kind of KINDS) if (path.length > 0 && !kinds.includes(kind)) tests.push([kind, "exists", false]);
     const message = `${path.join(".") || "the value"} must ${shown}`;
     const field = (kind: string) => (path.length > 0 ? [...maps, `${names.at(-1)}_${kind}`] : undefined);
     return new Condition(tests.map(([kind, test, operand]) => [{ field: field(kind), [test]: operand }, message]));
@@ -37,7 +41,7 @@ export function field(...path: string[]) {
     if (!isNumber(value)) throw new TypeError(`only numbers can be compared by size, not ${String(value)}`);
     const prefix = path.length > 0 ? "sum_" : "";
     const sums = tests.map((test): [string, string, string] => ["register", prefix + test, stringify(value)]);
-    return condition(`${shown} ${value}`, ...sums);
+    return condition(`${shown} ${value}`, ["register", "counter"], ...sums);
   }
 
   return {
@@ -49,17 +53,17 @@ export function field(...path: string[]) {
     equals(value: string | number | bigint | boolean | null): Condition {
       const shown = `equal ${stringify(value)}`;
       if (isNumber(value)) return compare("equal", value, "at_least", "at_most");
-      if (typeof value === "boolean") return condition(shown, ["flag", "equals", value], ["register", "exists", false]);
+      if (typeof value === "boolean") return condition(shown, ["flag"], ["flag", "equals", value]);
       if (value !== null && typeof value !== "string") throw new TypeError(`a field cannot be required to ${shown}`);
-      return condition(shown, ["register", "equals", encodeLeaf(value).register], ["counter", "exists", false]);
+      const fields = encodeLeaf(value);
+      return condition(shown, Object.keys(fields), ["register", "equals", fields.register]);
     },
-    contains: (member: string) => condition(`contain ${stringify(member)}`, ["set", "contains", fromName(member)]),
+    contains: (member: string) =>
+      condition(`contain ${stringify(member)}`, ["set"], ["set", "contains", fromName(member)]),
     /** Fails for an array or another assigned value, because the server cannot look inside it. */
-    lacks(member: string): Condition {
-      const assigned: [string, string, boolean][] = path.length > 0 ? [["register", "exists", false]] : [];
-      return condition(`be a set without ${stringify(member)}`, ["set", "lacks", fromName(member)], ...assigned);
-    },
-    missing: () => condition("be missing", ...KINDS.map((kind): [string, string, boolean] => [kind, "exists", false])),
+    lacks: (member: string) =>
+      condition(`be a set without ${stringify(member)}`, ["set"], ["set", "lacks", fromName(member)]),
+    missing: (): Condition => (path.length > 0 ? condition("be missing", []) : missing()),
   };
 }
 

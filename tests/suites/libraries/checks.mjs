@@ -96,6 +96,25 @@ const checks = {
     equal(await all(maps.keys()), ["k"]);
   },
 
+  async conditionsOnOtherTypes(db) {
+    const maps = db.maps("types");
+    const values = { zero: 0, counter: increment(0), false: false, set: new Set("a"), map: { a: 1 }, null: null };
+    Object.assign(values, { text: "null", digits: "0", list: [] });
+    await maps.update("k", values);
+    for (const [test, operand, holding] of [
+      ["atMost", 0, ["zero", "counter", "null"]],
+      ["equals", false, ["false"]],
+      ["equals", null, ["null"]],
+      ["lacks", "b", ["set"]],
+    ]) {
+      for (const name of Object.keys(values)) {
+        const update = () => maps.update("k", {}, { require: field(name)[test](operand) });
+        await (holding.includes(name) ? update() : failure(ombak.ConditionFailed, update, `${name} must`));
+      }
+    }
+    await maps.update("k", {}, { require: Array(20).fill(field("zero").equals(0)) });
+  },
+
   async assignedNumbersWithIncrements(db) {
     const maps = db.maps("sums");
     const options = { require: field("credit").atLeast(30), idempotencyKey: null };
@@ -115,6 +134,7 @@ const checks = {
     const counters = db.counters("b");
     equal((await counters.updateAndGet("k", increment(2n ** 60n))).value, 2n ** 60n);
     await failure(ombak.ConditionFailed, () => counters.update("k", increment(), { require: field().atMost(0) }));
+    await failure(ombak.ConditionFailed, () => counters.update("k", increment(), { require: field().missing() }));
     equal(await db.sets("b").updateAndGet("k", remove("a")), null);
     equal((await db.sets("b").updateAndGet("k", add("a", "b").remove("b", "c"))).value, new Set("a"));
     equal((await db.sets("b", { type: "gsets" }).updateAndGet("k", add("a"))).value, new Set("a"));

@@ -4,6 +4,7 @@ import asyncio
 import inspect
 import multiprocessing
 import socket
+from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta
 
 import ombak
@@ -116,6 +117,21 @@ def test_conditions(db):
 
 
 @pytest.mark.both_stores
+def test_a_condition_fails_for_a_value_of_another_type(db):
+    maps = db.maps("b")
+    values = {"zero": 0, "counter": increment(0), "false": False, "set": {"a"}, "map": {"a": 1}, "null": None,
+              "text": "null", "digits": "0", "list": []}
+    maps.update("k", values)
+    cases = [("at_most", 0, ["zero", "counter", "null"]), ("equals", False, ["false"]), ("equals", None, ["null"]),
+             ("lacks", "b", ["set"])]
+    for test, operand, holding in cases:
+        for name in values:
+            with nullcontext() if name in holding else pytest.raises(ombak.ConditionFailed, match=f"{name} must"):
+                maps.update("k", {}, require=getattr(field(name), test)(operand))
+    maps.update("k", {}, require=[field("zero").equals(0)] * 20)
+
+
+@pytest.mark.both_stores
 def test_a_condition_sees_an_assigned_number_with_its_increments(db):
     maps = db.maps("b")
     for credit in [70, 60.5]:
@@ -143,6 +159,8 @@ def test_counters_and_sets(db):
     assert counters.update_and_get("k", increment(2**60)).value == 2**60
     with pytest.raises(ombak.ConditionFailed):
         counters.update("k", increment(), require=field().at_most(0))
+    with pytest.raises(ombak.ConditionFailed):
+        counters.update("k", increment(), require=field().missing())
     sets = db.sets("b")
     assert sets.update_and_get("k", remove("a")) is None
     assert sets.update_and_get("k", add("a", "b").remove("b", "c")).value == {"a"}

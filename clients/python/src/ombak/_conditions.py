@@ -1,5 +1,6 @@
 """Conditions for the `require` argument of a write."""
 
+from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any
 
@@ -26,20 +27,22 @@ class Condition:
 class Field:
     _path: tuple[str, ...]
 
-    def _condition(self, shown: str, *tests: tuple[str, str, Any]) -> Condition:
-        """Each test has the kind of field, the comparison and its operand."""
+    def _condition(self, shown: str, kinds: Collection[str], *tests: tuple[str, str, Any]) -> Condition:
+        """The name may be stored only as `kinds`. Each test has the kind of field, the comparison and its operand."""
         names = list(map(wire.from_field_name, self._path))
+        absences = [(kind, "exists", False) for kind in KINDS if names and kind not in kinds]
         maps = [f"{name}_map" for name in names[:-1]]
         message = f"{'.'.join(self._path) or 'the value'} must {shown}"
         return Condition(tuple(
             ({"field": [*maps, f"{names[-1]}_{kind}"], test: operand} if names else {test: operand}, message)
-            for kind, test, operand in tests))
+            for kind, test, operand in [*tests, *absences]))
 
     def _compare(self, shown: str, value: float, *tests: str) -> Condition:
         if not is_number(value):
             raise TypeError(f"only numbers can be compared by size, not {value!r}")
         prefix = "sum_" if self._path else ""
-        return self._condition(f"{shown} {value}", *(("register", prefix + test, wire.dump(value)) for test in tests))
+        sums = (("register", prefix + test, wire.dump(value)) for test in tests)
+        return self._condition(f"{shown} {value}", ["register", "counter"], *sums)
 
     def at_least(self, value: float) -> Condition:
         """Compares a number or a counter. A missing field counts as 0."""
@@ -53,28 +56,30 @@ class Field:
         """A missing field equals 0 and False."""
         shown = f"equal {value!r}"
         if isinstance(value, bool):
-            return self._condition(shown, ("flag", "equals", value), ("register", "exists", False))
+            return self._condition(shown, ["flag"], ("flag", "equals", value))
         if isinstance(value, int | float):
             return self._compare("equal", value, "at_least", "at_most")
         if not (value is None or isinstance(value, str)):
             raise TypeError(f"a field cannot be compared with {value!r}")
-        text = encode_leaf(value)["register"]
-        return self._condition(shown, ("register", "equals", text), ("counter", "exists", False))
+        fields = encode_leaf(value)
+        return self._condition(shown, fields, ("register", "equals", fields["register"]))
 
     def contains(self, member: str) -> Condition:
-        return self._condition(f"contain {member!r}", ("set", "contains", wire.from_name(member)))
+        return self._condition(f"contain {member!r}", ["set"], ("set", "contains", wire.from_name(member)))
 
     def lacks(self, member: str) -> Condition:
         """Fails for a list or another assigned value, because the server cannot look inside it."""
-        assigned = [("register", "exists", False)] if self._path else []
-        return self._condition(f"be a set without {member!r}", ("set", "lacks", wire.from_name(member)), *assigned)
+        return self._condition(f"be a set without {member!r}", ["set"], ("set", "lacks", wire.from_name(member)))
 
     def missing(self) -> Condition:
-        return self._condition("be missing", *((kind, "exists", False) for kind in KINDS))
+        return self._condition("be missing", []) if self._path else missing()
 
 
 def field(*path: str) -> Field:
-    """A field of a map, by the names that lead to it. Without names, this is the counter or set itself."""
+    """A field of a map, by the names that lead to it. Without names, this is the counter or set itself.
+
+    A comparison fails if the field holds a value of another type.
+    """
     return Field(path)
 
 
