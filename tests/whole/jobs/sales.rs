@@ -28,10 +28,18 @@ pub fn write(place: &Place, method: &str, path: &str, body: &Json) -> Outcome<bo
 pub fn race(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     let path = &format!("/v1/types/maps/buckets/{OWN}sales/keys/{}", random.u64(..));
     let read = || Http::open(place)?.get(path)?.json();
-    assert!(write(place, "PUT", path, &json!({ "value": { "left_counter": STOCK } }))?);
+    // The client libraries keep an assigned number in a register, and add its counter.
+    let is_assigned = random.bool();
+    let stock =
+        if is_assigned { json!({ "left_register": STOCK.to_string() }) } else { json!({ "left_counter": STOCK }) };
+    let mut sale = sale();
+    if is_assigned {
+        sale["require"] = json!([{ "field": "left_register", "sum_at_least": 1 }]);
+    }
+    assert!(write(place, "PUT", path, &json!({ "value": stock }))?);
     let (stale, sold, places) = (read()?, AtomicUsize::new(0), [place.clone(), round.hop(place)]);
     at_once(round, places.iter().cycle().take(BUYERS), |place| {
-        while write(place, "POST", path, &sale())? {
+        while write(place, "POST", path, &sale)? {
             assert!(sold.fetch_add(1, SeqCst) < STOCK, "{path} is oversold");
         }
         Ok(())
@@ -39,7 +47,9 @@ pub fn race(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     assert_eq!(sold.into_inner(), STOCK);
     assert!(!write(place, "PUT", path, &stale)?, "a stale context replaced {path}");
     let mut edited = read()?;
-    assert_eq!(edited["value"], json!({ "left_counter": 0 }));
+    let mut sold_out = stock;
+    sold_out["left_counter"] = json!(if is_assigned { -(STOCK as i64) } else { 0 });
+    assert_eq!(edited["value"], sold_out);
     edited["value"] = json!({ "closed_flag": true });
     assert!(write(&places[1], "PUT", path, &edited)?);
     assert_eq!(read()?["value"], edited["value"]);
