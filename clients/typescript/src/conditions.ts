@@ -55,8 +55,8 @@ export function field(...path: string[]) {
       if (isNumber(value)) return compare("equal", value, "at_least", "at_most");
       if (typeof value === "boolean") return condition(shown, ["flag"], ["flag", "equals", value]);
       if (value !== null && typeof value !== "string") throw new TypeError(`a field cannot be required to ${shown}`);
-      const fields = encodeLeaf(value);
-      return condition(shown, Object.keys(fields), ["register", "equals", fields.register]);
+      const kinds = value === null ? ["register"] : ["register", "flag"];
+      return condition(shown, kinds, ["register", "equals", encodeLeaf(value).register]);
     },
     contains: (member: string) =>
       condition(`contain ${stringify(member)}`, ["set"], ["set", "contains", fromName(member)]),

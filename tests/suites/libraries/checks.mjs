@@ -96,7 +96,7 @@ const checks = {
     equal(await all(maps.keys()), ["k"]);
   },
 
-  async conditionsOnOtherTypes(db) {
+  async conditionsOnOtherTypes(db, { url }) {
     const maps = db.maps("types");
     const values = { zero: 0, counter: increment(0), false: false, set: new Set("a"), map: { a: 1 }, null: null };
     Object.assign(values, { text: "null", digits: "0", list: [] });
@@ -113,6 +113,10 @@ const checks = {
       }
     }
     await maps.update("k", {}, { require: Array(20).fill(field("zero").equals(0)) });
+    // Another client leaves the flag that marks the digits as a string.
+    const body = JSON.stringify({ update: { digits_register: "none" } });
+    await fetch(`${url}/v1/types/maps/buckets/types/keys/k`, { method: "POST", headers: { "Content-Type": "application/json" }, body });
+    equal((await maps.updateAndGet("k", {}, { require: field("digits").equals("none") })).value.digits, "none");
   },
 
   async assignedNumbersWithIncrements(db) {

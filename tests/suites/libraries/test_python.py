@@ -117,7 +117,7 @@ def test_conditions(db):
 
 
 @pytest.mark.both_stores
-def test_a_condition_fails_for_a_value_of_another_type(db):
+def test_a_condition_fails_for_a_value_of_another_type(db, server):
     maps = db.maps("b")
     values = {"zero": 0, "counter": increment(0), "false": False, "set": {"a"}, "map": {"a": 1}, "null": None,
               "text": "null", "digits": "0", "list": []}
@@ -129,6 +129,9 @@ def test_a_condition_fails_for_a_value_of_another_type(db):
             with nullcontext() if name in holding else pytest.raises(ombak.ConditionFailed, match=f"{name} must"):
                 maps.update("k", {}, require=getattr(field(name), test)(operand))
     maps.update("k", {}, require=[field("zero").equals(0)] * 20)
+    # Another client leaves the flag that marks the digits as a string.
+    server.ombak("update", "maps/b", "k", '{"update": {"digits_register": "none"}}')
+    assert maps.update_and_get("k", {}, require=field("digits").equals("none"))["digits"] == "none"
 
 
 @pytest.mark.both_stores

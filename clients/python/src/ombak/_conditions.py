@@ -61,8 +61,8 @@ class Field:
             return self._compare("equal", value, "at_least", "at_most")
         if not (value is None or isinstance(value, str)):
             raise TypeError(f"a field cannot be compared with {value!r}")
-        fields = encode_leaf(value)
-        return self._condition(shown, fields, ("register", "equals", fields["register"]))
+        kinds = ["register"] if value is None else ["register", "flag"]
+        return self._condition(shown, kinds, ("register", "equals", encode_leaf(value)["register"]))
 
     def contains(self, member: str) -> Condition:
         return self._condition(f"contain {member!r}", ["set"], ("set", "contains", wire.from_name(member)))
