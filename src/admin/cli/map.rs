@@ -372,7 +372,8 @@ async fn backup(args: &BackupArgs, data_dir: &Path) -> Result<Outcome, CliError>
 /// Fails if `--to` names the port of another protocol, because retries would not help then.
 async fn check_port(args: &BackupArgs) -> Result<(), CliError> {
     let address = args.to.split_once("://").map_or(&args.to[..], |(_, address)| address).trim_end_matches('/');
-    let tls = args.security.tls_files().and_then(|files| TlsClient::new(&files).ok());
+    let files = args.security.tls_files().or_else(|| args.to.starts_with("https://").then(TlsClientFiles::default));
+    let Ok(tls) = files.as_ref().map(TlsClient::new).transpose() else { return Ok(()) };
     let checked = Protocol::Grpc.check_port(address, tls).await;
     checked.map_err(|wrong| CliError::failed(format!("cannot copy to {}: {wrong}", args.to)))
 }

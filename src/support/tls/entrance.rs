@@ -14,9 +14,20 @@ use crate::support::door::{Caller, SharedSocket};
 /// of Riak's protocol with 352 MiB can have the first five, but no payload begins with the sixth.
 const HANDSHAKE: [Option<u8>; 6] = [Some(0x16), Some(3), None, None, None, Some(1)];
 
+/// The fatal TLS alert `unexpected_message`.
+const ALERT: [u8; 7] = [0x15, 3, 3, 0, 2, 2, 10];
+
 /// Whether a handshake may begin with these bytes. In doubt it does, so a handshake is never read as a frame.
 fn may_be_handshake(arrived: &[u8]) -> bool {
     !arrived.is_empty() && arrived.iter().zip(HANDSHAKE).all(|(&byte, fixed)| fixed.is_none_or(|fixed| fixed == byte))
+}
+
+/// Shows a client that has begun in plain text that the port requires TLS.
+async fn send_alert(stream: &TcpStream) -> io::Result<()> {
+    stream.writable().await?;
+    stream.try_write(&ALERT)?;
+    // Unread bytes would make the close a reset, which may discard the alert.
+    stream.try_read(&mut [0; 4096]).map(drop)
 }
 
 /// A connection with or without TLS.
@@ -65,7 +76,7 @@ impl Default for Entrance {
 
 impl Entrance {
     /// Waits until the client has sent something, and returns whether that is a handshake. This reads nothing from the
-    /// stream.
+    /// stream, unless it fails.
     ///
     /// # Errors
     /// When the connection is broken, or a required handshake is missing.
@@ -77,6 +88,9 @@ impl Entrance {
         let arrived = stream.peek(&mut first).await?;
         let begins = first.get(..arrived).is_some_and(may_be_handshake);
         if !begins && self.tls_required {
+            if arrived > 0 {
+                drop(send_alert(stream).await);
+            }
             let kind = if arrived == 0 { io::ErrorKind::UnexpectedEof } else { io::ErrorKind::Other };
             return Err(io::Error::new(kind, "the client did not start with a TLS handshake"));
         }

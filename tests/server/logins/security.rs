@@ -5,6 +5,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use super::Secured;
 use crate::documents::SET_UP;
 use crate::examples::{Block, blocks, expect_output};
 use crate::support::{Server, make_certificates, serve, text, unconfigured, wait_until};
@@ -87,11 +88,11 @@ fn our_own_commands_log_in() {
     server.printed(&["inspect", "counters/b", "k", "value"]);
     server.printed(&["map", "put", "m", "k", "v"]);
     for (entry, reason) in [
-        (&["--host", &host][..], "onnection"),
+        (&["--host", &host][..], "this port requires TLS"),
         (&["--host", &host, "--tls-ca", &ca], "please authenticate first"),
         (&["--host", &host, "--tls-ca", &ca, "--user", "alice"], "Authentication failed"),
         (&["--host", &host, "--tls-ca", &certificate], "is not trusted"),
-        (&["--host", &host, "--tls-ca", &ca, "--starttls"], "onnection"),
+        (&["--host", &host, "--tls-ca", &ca, "--starttls"], "this port requires TLS"),
     ] {
         let refused = server.ombak(&[&["get", "b", "k"], entry].concat());
         assert!(!refused.status.success() && text(&refused.stderr).contains(reason), "{entry:?}: {refused:?}");
@@ -188,4 +189,20 @@ fn the_first_start_carries_out_a_file_and_no_other_does() {
     server.expect_warning("the file has no `enable`");
     server.printed(&["security", "print-user", "bob"]);
     assert!(!server.ombak(&["security", "print-user", "eve"]).status.success());
+}
+
+#[test]
+fn commands_without_tls_say_that_a_port_requires_it() {
+    let secured = Secured::start(&[("OMBAK_TLS_REQUIRED", "true"), ("OMBAK_HTTP_LISTEN", "off")]);
+    let server = &secured.server;
+    let error = |line: String| text(&server.ombak(&Vec::from_iter(line.split(' '))).stderr);
+    for address in [server.address, server.https.unwrap(), server.grpc.unwrap()] {
+        for command in ["get b k --host", "search list --host", "import riak --from", "map backup --once --to"] {
+            let error = error(format!("{command} {address}"));
+            assert!(error.contains("this port requires TLS"), "{command} {address}: {error}");
+        }
+    }
+    // This address asks for TLS, but does not match the certificate.
+    let error = error(format!("map backup --once --to https://{}", server.grpc.unwrap()));
+    assert!(error.contains("cannot copy") && !error.contains("requires TLS"), "{error}");
 }

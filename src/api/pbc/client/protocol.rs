@@ -1,4 +1,4 @@
-//! Recognizes a port that serves another of Ombak's protocols.
+//! Recognizes a port that serves another of Ombak's protocols, or requires TLS.
 
 use std::fmt;
 use std::io;
@@ -19,10 +19,11 @@ pub(crate) enum Protocol {
 }
 
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("this is the port for {found}, but the command needs the port for {expected}")]
-pub(crate) struct WrongPort {
-    found: Protocol,
-    expected: Protocol,
+pub(crate) enum WrongPort {
+    #[error("this is the port for {found}, but the command needs the port for {expected}")]
+    Protocol { found: Protocol, expected: Protocol },
+    #[error("this port requires TLS, but the connection began in plain text")]
+    RequiresTls,
 }
 
 impl fmt::Display for Protocol {
@@ -41,11 +42,14 @@ impl Protocol {
     pub(crate) async fn check_port(self, address: &str, tls: Option<TlsClient>) -> Result<(), WrongPort> {
         let ping = async { Client::connect_with(address, &Entry { tls, ..Entry::default() }).await?.ping().await };
         let found = match timeout(PROBE_TIMEOUT, ping).await {
-            Ok(Ok(()) | Err(ClientError::Refused { .. })) => Some(Self::Pbc),
-            Ok(Err(error)) => error.wrong_port().map(|wrong| wrong.found),
-            Err(_) => None,
+            Ok(Ok(()) | Err(ClientError::Refused { .. })) => Self::Pbc,
+            Ok(Err(error)) => match error.wrong_port() {
+                Some(WrongPort::Protocol { found, .. }) => found,
+                other => return other.map_or(Ok(()), Err),
+            },
+            Err(_) => return Ok(()),
         };
-        found.filter(|found| *found != self).map_or(Ok(()), |found| Err(WrongPort { found, expected: self }))
+        if found == self { Ok(()) } else { Err(WrongPort::Protocol { found, expected: self }) }
     }
 }
 
@@ -59,13 +63,16 @@ impl ClientError {
 impl Client {
     /// Fails if the received bytes belong to another protocol. No valid PBC response begins like them.
     pub(super) fn check_protocol(&self) -> Result<(), ClientError> {
-        let found = match self.received[..] {
-            [b'H', b'T', b'T', b'P', b'/', ..] => Protocol::Http,
+        let other = |found| WrongPort::Protocol { found, expected: Protocol::Pbc };
+        let wrong = match self.received[..] {
+            [b'H', b'T', b'T', b'P', b'/', ..] => other(Protocol::Http),
             // An HTTP/2 server begins with a SETTINGS frame.
-            [0, 0, _, 4, 0, 0, 0, 0, 0, ..] => Protocol::Grpc,
+            [0, 0, _, 4, 0, 0, 0, 0, 0, ..] => other(Protocol::Grpc),
+            // This is the header of a TLS alert.
+            [0x15, 3, _, 0, 2, ..] => WrongPort::RequiresTls,
             _ => return Ok(()),
         };
-        let cause = io::Error::new(io::ErrorKind::InvalidInput, WrongPort { found, expected: Protocol::Pbc });
+        let cause = io::Error::new(io::ErrorKind::InvalidInput, wrong);
         Err(ClientError::Connect { address: self.address.clone(), cause })
     }
 }
