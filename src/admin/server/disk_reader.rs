@@ -43,19 +43,25 @@ impl<T: Clone + Default + Send + 'static> DiskReader<T> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
     use super::*;
 
     #[tokio::test]
     async fn a_hung_read_yields_the_previous_value_and_is_not_repeated() {
+        static READS: AtomicUsize = AtomicUsize::new(0);
         let (disk, values) = mpsc::channel();
         let values = Mutex::new(values);
-        let reader = DiskReader::new(move || values.lock().unwrap().recv().unwrap_or(0));
+        let reader = DiskReader::new(move || {
+            READS.fetch_add(1, Ordering::Relaxed);
+            values.lock().unwrap().recv().unwrap_or(0)
+        });
         disk.send(1).unwrap();
         assert_eq!([reader.get(), reader.get(), reader.get()], [1; 3]);
         // The hung read takes the first of these values.
         disk.send(2).unwrap();
         disk.send(3).unwrap();
         let next = std::iter::repeat_with(|| reader.get()).find(|value| *value != 1);
-        assert_eq!(next, Some(3));
+        assert_eq!((next, READS.load(Ordering::Relaxed)), (Some(3), 3));
     }
 }
