@@ -95,12 +95,10 @@ case $1 in
     clippy)
         # --all-targets would override --test, and omit the tests that need a cluster, etcd or minutes.
         cargo clippy --locked --lib --bins --examples --benches --test '*' -- -D warnings
+        cargo clippy --locked --package ombak-load --examples -- -D warnings
         (cd tests/group/porcupine; go vet .; [ -z "$(gofmt -l .)" ]) ;;
     without-features) cargo clippy --locked --no-default-features -- -D warnings ;;
-    # It runs rustdoc, and fails on its warnings too.
-    api)
-        cargo clippy --locked --package ombak-api --package ombak-load --examples -- -D warnings
-        .ci/api/check.sh ;;
+    rustdoc) RUSTDOCFLAGS="-D warnings" cargo doc --locked --no-deps --lib ;;
     # BUILT names the targets of the steps that follow. Together they use all cores.
     build) read -ra targets <<<"$BUILT"; cargo test --locked --no-run --test house "${targets[@]}" ;;
     cargo-test) TEST_RUNNER=.ci/unprivileged.sh cargo_test ;;
@@ -113,7 +111,6 @@ case $1 in
         export OMBAK_TEST_FULL_SIZE=1
         TEST_RUNNER=.ci/unprivileged.sh cargo_test --lib --test core --test power --test server -- \
             --include-ignored --skip privileged_ --test-threads 3 ;;
-    releases) tests/release/programs.sh ;;
     unit-tests) cargo_test --lib --test house ;;
     # The step `cargo-test` plays the first seeds, and tests/long.sh plays many more.
     histories)

@@ -95,7 +95,7 @@ sbom() {
     # It writes a file beside the manifest of each member of the workspace.
     cargo cyclonedx --quiet --format json --spec-version 1.5 --target "$target" --override-filename release.cdx
     mv release.cdx.json "$stage"
-    rm -f {.ci/api,benches/load,tests/fuzz}/release.cdx.json
+    rm -f {benches/load,tests/fuzz}/release.cdx.json
     # Cargo does not know these.
     libraries=$(dpkg-query --show --showformat '${source:Package} ${source:Version}\n' libc6-dev libssl-dev)
     jq --arg libraries "$libraries" --arg here "file://$PWD" '

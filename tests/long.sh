@@ -19,7 +19,7 @@
 #   histories  20,000 histories of servers over the simulated Cassandra, and 10,000 with two datacenters (OMBAK_SEEDS)
 #   limits     the limits of docs/reference/limits.md at their full size, and the sweep after a crash, on one node, with times
 #   nodes      starts and requests over three Cassandra nodes, of which some are killed or stopped
-#   faults     each fault of three nodes of Cassandra and three servers, 5 rounds (OMBAK_FAULT_ROUNDS). It builds 0.2.0 to 0.5.0
+#   faults     each fault of three nodes of Cassandra and three servers, 5 rounds (OMBAK_FAULT_ROUNDS). It builds 0.2.0 to 0.6.0
 #              (OMBAK_EARLIER_RELEASES) and runs a rolling upgrade from each, unless OMBAK_EARLIER_PROGRAM names a program.
 #              tests/cassandra/faults.sh says what it needs
 #   datacenters  users and grants over two datacenters of Cassandra
@@ -34,7 +34,6 @@
 #              recordings of Riak imported into Cassandra
 #   fuzz       each fuzz target for a minute, optimised, with counters in the dependencies too
 #   openapi    all runs of schemathesis against /v1 (EXAMPLES)
-#   releases   the main.rs, tests and benches of each release compile against this library
 #   downgrade  the latest release restores a dump and an archive of this version
 #   readme     the first steps of README.md in a new clone, with the optimised build
 #   install    `cargo install` from git and from the crate, without optimisation
@@ -46,8 +45,8 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 parts=(readme power mixed starts set grpc group etcd whole failovers shared hopping consistent retries cassandra histories limits nodes faults datacenters
-    datacenters_upgrade dump s3 import fuzz openapi releases downgrade install release package image static)
-declare -A release_commits=([0.2.0]=2921598 [0.3.0]=d6016788 [0.4.0]=667f1b13 [0.5.0]=6ed3a9f8)
+    datacenters_upgrade dump s3 import fuzz openapi downgrade install release package image static)
+declare -A release_commits=([0.2.0]=2921598 [0.3.0]=d6016788 [0.4.0]=667f1b13 [0.5.0]=6ed3a9f8 [0.6.0]=dea43b5b)
 
 export OMBAK_TEST_SEED=${OMBAK_TEST_SEED:-$((RANDOM << 15 | RANDOM))}
 export PROPTEST_RNG_SEED=$OMBAK_TEST_SEED
@@ -200,7 +199,6 @@ openapi() {
     cargo build --locked --release
     of_release tests/suites/openapi/run.sh
 }
-releases() { of_release tests/release/programs.sh; }
 downgrade() {
     OMBAK_EARLIER_RELEASES=$(printf '%s\n' "${!release_commits[@]}" | sort -V | tail -1) \
         with_each_release tests/support/cargo_test.sh --test server -- releases::downgrade::

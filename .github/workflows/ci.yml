@@ -42,7 +42,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The step `releases` compiles the programs of earlier commits.
+          # The upgrade and downgrade tests build earlier releases.
           fetch-depth: 0
       - uses: ./.github/actions/setup
         with:
