@@ -14,12 +14,12 @@ use serde_json::Value as Json;
 use crate::support::{Connection, Env, Server, ombak, serve, text, wait_until};
 
 /// Each has a folder in `tests/fixtures`.
-pub const RELEASES: [&str; 4] = ["0.2.0", "0.3.0", "0.4.0", "0.5.0"];
+pub const RELEASES: [&str; 5] = ["0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"];
 /// The releases that also have fixtures of standbys and of sharded groups.
 pub const RELEASES_SINCE_0_3_0: &[&str] = RELEASES.split_at(1).1;
 /// The releases that also have fixtures of stranded writes, of two datacenters and of their manuals.
 pub const RELEASES_SINCE_0_4_0: &[&str] = RELEASES.split_at(2).1;
-/// The releases that also have fixtures of merged histories.
+/// The releases that also have fixtures of merged histories and of unfinished cleanups.
 pub const RELEASES_SINCE_0_5_0: &[&str] = RELEASES.split_at(3).1;
 
 pub fn fixture(release: &str, name: &str) -> PathBuf {
@@ -38,7 +38,7 @@ pub fn unpack(release: &str, name: &str, to: &Path) {
 }
 
 /// Makes an unpacked directory the one on which the release ran, as in an upgrade. Otherwise it is a copy, and gets a
-/// new actor. This is how 0.2.0 to 0.5.0 write the file.
+/// new actor. This is how 0.2.0 to 0.6.0 write the file.
 pub fn make_original(data_dir: &Path) {
     let stamps = ["", "IDENTITY", "rows/tables"].map(|name| {
         let file = data_dir.join(name).metadata().unwrap();
@@ -115,6 +115,11 @@ impl<'a> Target<'a> {
         }
         if !step["changes"].is_null() {
             let changes = found[0]["changes"].as_array().into_iter().flatten();
+            let expired = changes.clone().filter(|change| change["expired"] == true);
+            if let Some(key) = words(&step["expired"]).find(|key| !expired.clone().any(|change| change["key"] == *key))
+            {
+                return Err(format!("no change reports the expiry of {key}: {printed}"));
+            }
             let by_key: Json =
                 changes.map(|change| (change["key"].as_str().unwrap(), change["deleted"].clone())).collect();
             if by_key != step["changes"] {

@@ -125,7 +125,9 @@ fn stranded_writes_of_a_release_are_reported_and_both_servers_keep_their_data() 
     let Some(clock) = ShiftedClock::new() else { return };
     for deployment in stranded_deployments("stranded", &clock) {
         let mut promoted = deployment.start_standby(&deployment.archiving());
-        let report = format!("up to 19 writes are stranded in history {}", histories(&deployment)[0]);
+        // Since 0.6.0, the fixtures have a stranded transaction with three writes.
+        let extra = if deployment.fixtures.as_str() < "0.6.0" { 0 } else { 3 };
+        let report = format!("up to {} writes are stranded in history {}", 19 + extra, histories(&deployment)[0]);
         wait_until("the stranded writes are reported", || {
             let status = text(&promoted.ombak(&["status"]).stdout);
             status.contains(&report).then_some(()).ok_or(status)
@@ -145,7 +147,8 @@ fn stranded_writes_of_a_release_are_reported_and_both_servers_keep_their_data() 
         }
         let merge = || text(&promoted.ombak(&command).stdout);
         let (before, first, after) = (promoted.printed(&["export"]), merge(), promoted.printed(&["export"]));
-        assert!(first.contains("15 merged, 1 already present, 3 skipped") && after != before, "{first}");
+        let summary = format!("{} merged, 1 already present, 3 skipped", 15 + extra);
+        assert!(first.contains(&summary) && after != before, "{first}");
         assert!(merge().contains(" 0 merged") && promoted.printed(&["export"]) == after);
         let value = |bucket_type, bucket, key| {
             Client::of(&promoted).get(&format!("/v1/types/{bucket_type}/buckets/{bucket}/keys/{key}"))["value"].take()
@@ -153,6 +156,10 @@ fn stranded_writes_of_a_release_are_reported_and_both_servers_keep_their_data() 
         assert_eq!(["total", "retried"].map(|key| value("counters", "b", key)), [111, 1]);
         assert_eq!(value("sets", "b", "small"), serde_json::json!(["contested", "east", "kept", "west"]));
         assert_eq!(value("maps", "orders", "contested"), serde_json::json!({ "by_register": "west" }));
+        if extra > 0 {
+            assert_eq!(["ann", "bob"].map(|key| value("maps", "wallets", key)["n_counter"].take()), [-30, 30]);
+            assert_eq!(value("counters", "audit", "transfers"), 1);
+        }
     }
 }
 

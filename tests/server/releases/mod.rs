@@ -37,7 +37,8 @@ fn set_keys(command: &mut Command, prefix: &str, keys: &toml::Table) {
 
 #[test]
 fn every_released_key_is_accepted_in_a_file_and_in_the_environment() {
-    for (release, warnings) in [("0.1.0", 1), ("0.1.1", 0), ("0.2.0", 0), ("0.3.0", 0), ("0.4.0", 0), ("0.5.0", 0)] {
+    for release in ["0.1.0", "0.1.1"].into_iter().chain(released::RELEASES) {
+        let warnings = usize::from(release == "0.1.0");
         let file = format!("{}/tests/server/releases/{release}.toml", env!("CARGO_MANIFEST_DIR"));
         let (mut with_file, mut with_env) = (ombak(), ombak());
         with_file.args(["--config", &file]);

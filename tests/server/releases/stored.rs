@@ -2,7 +2,9 @@
 
 use std::fs;
 
-use super::released::{RELEASES, RELEASES_SINCE_0_3_0, Target, fixture, make_original, start, unpack, unzipped};
+use super::released::{
+    RELEASES, RELEASES_SINCE_0_3_0, RELEASES_SINCE_0_5_0, Target, fixture, make_original, start, unpack, unzipped,
+};
 use crate::dumps::{embedded, succeeded};
 use crate::support::sized;
 
@@ -39,14 +41,17 @@ fn a_copy_of_a_released_data_directory_is_whole_after_a_compaction_and_a_crash()
 
 /// `tests/fixtures/record/cleanup.py` describes the two states.
 #[test]
-fn an_unfinished_cleanup_of_0_5_0_changes_no_value() {
-    for state in ["copying", "sweeping"] {
+fn an_unfinished_cleanup_of_a_release_changes_no_value() {
+    for (release, state) in
+        RELEASES_SINCE_0_5_0.iter().flat_map(|release| [(release, "copying"), (release, "sweeping")])
+    {
+        let fixtures = format!("{release}/cleanups");
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path().join("data");
-        unpack("0.5.0/cleanups", &format!("{state}.tar.gz"), &data);
+        unpack(&fixtures, &format!("{state}.tar.gz"), &data);
         make_original(&data);
         let mut server = start(&data, &[]);
-        Target::of(&server).play("0.5.0/cleanups", &format!("{state}.steps.gz"));
+        Target::of(&server).play(&fixtures, &format!("{state}.steps.gz"));
         server.kill();
         server.printed(&["check"]);
     }
