@@ -27,6 +27,8 @@ export interface SearchOptions {
   facets?: readonly string[];
   /** Includes every write that was acknowledged before the query. */
   consistent?: boolean;
+  /** Runs a query that has a probable mistake as Solr would, instead of throwing an error. */
+  solr?: boolean;
 }
 
 export interface SearchPage {
@@ -102,9 +104,9 @@ export class Ombak {
 
   /** Returns one page of results. A query names stored fields, as in `name_register:Ann AND tags_set:new`. */
   async search(index: string, query = "*:*", options: SearchOptions = {}): Promise<SearchPage> {
-    const { sort, start, limit = 100, facets, consistent, ...unknown } = options;
+    const { sort, start, limit = 100, facets, consistent, solr, ...unknown } = options;
     checkOptions(unknown);
-    const parameters = { q: query, sort, start, limit, facet: facets, consistent, values: true, etags: true };
+    const parameters = { q: query, sort, start, limit, facet: facets, consistent, solr, values: true, etags: true };
     const page = await this.#session.read(wire.path("search", index) + wire.query(parameters));
     const hits = [];
     for (const [at, hit] of (page.hits as Body[]).entries()) {

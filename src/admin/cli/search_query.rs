@@ -37,6 +37,9 @@ pub(crate) struct QueryArgs {
     /// Wait until the index contains all acknowledged writes
     #[arg(long)]
     consistent: bool,
+    /// Run a query that has a probable mistake as Solr would, instead of refusing it
+    #[arg(long)]
+    solr: bool,
     /// Field to search when a query term does not specify one
     #[arg(long, visible_alias = "df", value_name = "NAME")]
     default_field: Option<String>,
@@ -79,6 +82,7 @@ impl QueryArgs {
         }
         path.extend(self.facet_limit.map(|limit| format!("&facet_limit={limit}")));
         path.extend(self.consistent.then_some("&consistent=true"));
+        path.extend(self.solr.then_some("&solr=true"));
         path
     }
 

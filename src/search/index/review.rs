@@ -3,39 +3,46 @@
 use std::collections::BTreeSet;
 use std::mem;
 
+use tantivy::schema::IndexRecordOption;
+
 use super::error::IndexError;
 use super::files::{Index, View};
+use super::markers::live_docs;
 use super::meter::Meter;
 use super::{layout, terms};
 use crate::search::solr::query::{Parser, SUGGESTED_NAME_BYTES_MAX, Target, Usage, Warning};
 use crate::search::solr::request::{Dialect, Request};
 use crate::search::solr::value::Scalar;
+use crate::support::sorting::DynSort;
 
 /// Limits the time and memory for suggestions. Applies to text fields and other fields separately.
 const NAME_LOOKUPS_MAX: usize = 1024;
 
 /// How many values of a sort field are examined in each segment.
-const SAMPLE_TERMS: usize = 32;
+const SAMPLE_TERMS: u64 = 32;
 const SAMPLE_TERM_BYTES: usize = 64;
 
 impl Index {
-    /// Returns warnings about probable mistakes in a request, if its dialect has warnings.
+    /// Refuses probable mistakes in a request or returns warnings about them, depending on its dialect.
     pub(super) fn review(&self, request: &Request, meter: &Meter) -> Result<Vec<Warning>, IndexError> {
         if request.dialect == Dialect::Solr {
             return Ok(Vec::new());
         }
         let (view, schema) = (&self.view(), self.schema());
         let (mut review, mut indexed) = (Parser::new(schema, request).review()?, BTreeSet::new());
+        mem::take(&mut review.warnings).into_iter().try_for_each(|mistake| review.report(mistake))?;
         for (name, usage) in mem::take(&mut review.fields) {
             meter.check()?;
             if usage == Usage::Sorted
                 && let Ok(target) = Target::named(schema, &name)
                 && target.scalar == Scalar::Str
-                && let Some(warning) = Warning::string_sort(&name, &first_values(view, &target)?)
+                && let Some(warning) = Warning::string_sort(&name, &sample(view, &target)?)
             {
-                review.warn(warning);
+                review.report(warning)?;
             }
-            if review.is_full() || Target::named(schema, &name).map_or(Ok(false), |target| has_terms(view, &target))? {
+            if !review.needs_lookup(schema, &name)
+                || Target::named(schema, &name).map_or(Ok(false), |target| has_terms(view, &target))?
+            {
                 continue;
             }
             if indexed.is_empty() {
@@ -59,18 +66,32 @@ fn has_terms(view: &View, target: &Target) -> Result<bool, IndexError> {
     Ok(false)
 }
 
-/// The beginnings of the first non-empty values of a field. Digits sort before letters.
-fn first_values(view: &View, target: &Target) -> Result<Vec<String>, IndexError> {
-    let (range, mut values) = (terms::with_prefix(&target.name, ""), Vec::new());
+/// The beginnings of some non-empty values of a field. They are evenly spaced, from the first to the last.
+fn sample(view: &View, target: &Target) -> Result<Vec<String>, IndexError> {
+    let (range, mut values, mut term) = (terms::with_prefix(&target.name, ""), Vec::new(), Vec::new());
     for segment in &view.segments {
         let index = segment.reader.inverted_index(layout::field_of(target))?;
-        let mut stream = index.terms().range().gt(&range.start).lt(&range.end).into_stream()?;
-        for _ in 0..SAMPLE_TERMS {
-            let Some((term, _)) = stream.next() else { break };
-            let value = &term[range.start.len()..];
-            values.push(String::from_utf8_lossy(&value[..value.len().min(SAMPLE_TERM_BYTES)]).into_owned());
+        let terms = index.terms();
+        let bounds = [terms.range().gt(&range.start), terms.range().ge(&range.end)].map(|after| {
+            let mut stream = after.into_stream()?;
+            Ok::<_, IndexError>(if stream.advance() { stream.term_ord() } else { terms.num_terms() as u64 })
+        });
+        let [first, end] = bounds;
+        let first = first?;
+        let count = end?.saturating_sub(first);
+        let steps = count.min(SAMPLE_TERMS);
+        for step in 0..steps {
+            terms.ord_to_term(first + step * (count - 1) / (steps - 1).max(1), &mut term)?;
+            let Some(info) = terms.get(&term)? else { continue };
+            let postings = index.read_postings_from_terminfo(&info, IndexRecordOption::Basic)?;
+            if live_docs(&segment.reader, postings).next().is_some() {
+                let value = &term[range.start.len()..];
+                values.push(String::from_utf8_lossy(&value[..value.len().min(SAMPLE_TERM_BYTES)]).into_owned());
+            }
         }
     }
+    values.dyn_sort();
+    values.dedup();
     Ok(values)
 }
 

@@ -20,8 +20,10 @@ const GLOB_BYTES_MAX: usize = 256;
 pub(crate) enum Dialect {
     /// Exactly as Solr does.
     Solr,
-    /// With a warning, or an error that shows the correct form.
-    Checked,
+    /// With Solr's result and a warning, or with an error that shows the correct form.
+    Lenient,
+    /// With an error that shows the correct form.
+    Strict,
 }
 
 #[derive(Clone, Debug)]

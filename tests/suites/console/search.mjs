@@ -41,13 +41,15 @@ export default {
     await hasKeys(tab, keys.slice(0, 100));
   },
 
-  async "search: warnings and indexing problems are shown"(tab, server) {
+  async "search: mistakes, warnings and indexing problems are shown"(tab, server) {
     const keys = Array.from({ length: 101 }, (_, i) => `k${100 + i}`);
     const body = JSON.stringify({ writes: keys.map((key) => ({ key, update: { name_register: key, photo_register: { base64: "/w==" } } })) });
     await fetch(`${server.origin}/v1${BUCKET.slice(1)}/write`, { method: "POST", headers: { "Content-Type": "application/json" }, body });
     server.run(["search", "create", "people", `maps/${NAME}`, "--host", server.http]);
     await tab.open(BUCKET);
     await search(tab, "name:k100");
+    await tab.sees(/'name' is not indexed: did you mean 'name_register'/);
+    await search(tab, "name_set:k100");
     await tab.sees(/Warning: .*did you mean 'name_register'/);
     await tab.page.getByText("0 missing objects and 101 incomplete objects").click();
     await tab.sees(/field 'photo_register'/);

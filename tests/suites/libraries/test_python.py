@@ -236,7 +236,9 @@ def test_deadlines_and_search(db):
     page = db.search("people", "zip_register:80571", facets=["zip_register"], consistent=True)
     assert [(hit.key, hit.item["zip"]) for hit in page.hits] == [("ann", "80571")]
     assert page.facets == {"zip_register": [("80571", 1)]}
-    assert db.search("people", "zip:1").warnings
+    with pytest.raises(ombak.OmbakError, match="did you mean 'zip_register'"):
+        db.search("people", "zip:1")
+    assert db.search("people", "zip:1", solr=True).warnings
     with pytest.raises(ombak.NotApplied):
         maps.configure(expire_after="1h")
     maps.configure(search_index="_dont_index_")

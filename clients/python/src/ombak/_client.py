@@ -94,14 +94,15 @@ class _Client(Generic[D]):
 
     @operation
     def search(self, index: str, query: str = "*:*", *, sort: str | None = None, start: int = 0, limit: int = 100,
-               facets: Sequence[str] = (), consistent: bool = False) -> Steps[SearchPage]:
+               facets: Sequence[str] = (), consistent: bool = False, solr: bool = False) -> Steps[SearchPage]:
         """Returns one page of results. A query names stored fields, as in `name_register:Ann AND tags_set:new`.
 
-        With `consistent`, the results include every write that was acknowledged before the query.
+        With `consistent`, the results include every write that was acknowledged before the query. A query with a
+        probable mistake raises an error, unless `solr` asks for the result that Solr would return.
         """
         facet_names = [facets] if isinstance(facets, str) else list(facets)
         parameters = {"q": query, "sort": sort, "start": start, "limit": limit, "facet": facet_names,
-                      "consistent": consistent, "values": True, "etags": True}
+                      "consistent": consistent, "solr": solr, "values": True, "etags": True}
         page = yield from self._session.read(wire.path("search", index) + wire.query(parameters))
         hits = []
         for hit, listed in zip(page["hits"], page["objects"], strict=True):

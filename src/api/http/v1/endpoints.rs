@@ -4,8 +4,8 @@ use hyper::Method;
 
 use super::parameters::Parameter::{
     self, After, AfterField, Consistent, Context, DefaultField, Documents, Etags, Events, Facet, FacetLimit, Field,
-    Filter, Final, From, IgnoreAbsent, Limit, LimitOrZero, Prefix, Query, ReturnBody, Since, Sort, Start, StoredFields,
-    Term, To, ValueBytesMax, Values, Wait,
+    Filter, Final, From, IgnoreAbsent, Limit, LimitOrZero, Prefix, Query, ReturnBody, Since, Solr, Sort, Start,
+    StoredFields, Term, To, ValueBytesMax, Values, Wait,
 };
 use crate::security::Permission;
 
@@ -225,6 +225,7 @@ pub(super) static ENDPOINTS: [Endpoint; 28] = [
             Facet,
             FacetLimit,
             Consistent,
+            Solr,
             Values,
             ValueBytesMax,
             Etags,

@@ -52,6 +52,7 @@ pub(super) enum Parameter {
     Facet,
     FacetLimit,
     Consistent,
+    Solr,
 }
 
 impl Parameter {
@@ -84,6 +85,7 @@ impl Parameter {
             Self::Facet => "facet",
             Self::FacetLimit => "facet_limit",
             Self::Consistent => "consistent",
+            Self::Solr => "solr",
         }
     }
 
@@ -153,6 +155,11 @@ impl Parameter {
             Self::Facet => (texts, "Fields whose values are counted over all matches."),
             Self::FacetLimit => (limit(1), "Maximum number of values per facet. The most frequent are returned."),
             Self::Consistent => (switch, "Wait until the index contains all acknowledged writes, or fail with 503."),
+            Self::Solr => (
+                switch,
+                "Run a query that has a probable mistake as Solr would, and return `warnings`. By default, such a \
+                 query fails with 422.",
+            ),
             Self::DefaultField => (text, "The field to search when a query term does not specify one."),
             Self::Sort => {
                 (text, "The sort order, such as `age_counter desc,name_register asc`. The default is `score desc`.")
@@ -199,6 +206,7 @@ pub(super) struct Parameters {
     pub(super) wait: Duration,
     pub(super) start: usize,
     pub(super) is_consistent: bool,
+    pub(super) follows_solr: bool,
     /// Those of a search, under Solr's names.
     pub(super) search: Vec<(&'static str, Bytes)>,
 }
@@ -267,6 +275,7 @@ impl Parameters {
                 Parameter::Facet => read.search.push(("facet.field", value.clone())),
                 Parameter::FacetLimit => read.search.push(("facet.limit", number(1, LIMIT_MAX)?.to_string().into())),
                 Parameter::Consistent => read.is_consistent = switch()?,
+                Parameter::Solr => read.follows_solr = switch()?,
                 Parameter::Sort => read.search.push(("sort", value.clone())),
                 Parameter::StoredFields => read.search.push(("fl", value.clone())),
             }

@@ -47,8 +47,9 @@ pub(super) async fn search(mut call: Call<'_, '_>) -> Result<Response, Problem> 
     let (shared, parameters) = (&call.api.shared, solr_parameters(&call.parameters)?);
     let search = ready_search(shared, call.member, &call.parameters).await?;
     let bytes_max = shared.service.reply_size_bytes_max;
+    let dialect = if call.parameters.follows_solr { Dialect::Lenient } else { Dialect::Strict };
     let (mut json, Page { total, mut hits }) =
-        search.query(call.member, &parameters, Dialect::Checked, bytes_max, call.receipt, write_hits).await?;
+        search.query(call.member, &parameters, dialect, bytes_max, call.receipt, write_hits).await?;
     if call.parameters.values {
         let (objects, count) = objects(&mut call, &hits, json.len()).await?;
         hits.truncate(count);

@@ -112,7 +112,7 @@ impl Conditions<'_> {
     }
 
     fn term(&mut self, value: &str) -> Result<String, QueryError> {
-        let (scalar, is_checked) = (self.target.scalar, self.dialect == Dialect::Checked);
+        let (scalar, is_checked) = (self.target.scalar, self.dialect != Dialect::Solr);
         let value =
             if is_checked && scalar == Scalar::Bool { mistakes::boolean(&self.target.name, value)? } else { value };
         scalar.term(&self.normalize(value)?, self.now).map(Into::into).ok_or_else(|| {

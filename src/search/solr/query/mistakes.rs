@@ -16,6 +16,32 @@ pub(crate) struct Warning {
 }
 
 impl Warning {
+    pub(crate) fn refusal(&self) -> QueryError {
+        QueryError(format!("{} (to run the query as Solr would, set the option `solr`)", self.message))
+    }
+
+    /// For syntax of other regular expression languages, which has another meaning in Lucene's.
+    pub(super) fn regex_syntax(text: &str) -> Option<Self> {
+        let (mut characters, mut closing) = (text.chars(), None);
+        let advice = loop {
+            match (characters.next()?, closing) {
+                (character, Some(end)) if character == end => closing = None,
+                (_, Some('"')) => {}
+                ('\\', _) if "dDwWsSbB".contains(characters.next()?) => {
+                    break r"classes such as \d match only that letter: write a class such as [0-9]";
+                }
+                ('[', None) => closing = Some(']'),
+                ('"', None) => closing = Some('"'),
+                ('^' | '$', None) => {
+                    break "^ and $ match only themselves: omit them, because the whole term must match, or escape them";
+                }
+                ('@', None) => break r"@ matches any text: write \@ or .*",
+                _ => {}
+            }
+        };
+        Some(Self { code: "regex_syntax", message: format!("in the regular expression /{}/, {advice}", excerpt(text)) })
+    }
+
     pub(super) fn numeric_pattern(field: &str) -> Self {
         let message = format!(
             "the field '{}' contains numbers or dates, so a pattern or fuzzy term matches nothing: use a range, as in \
@@ -60,14 +86,15 @@ impl Warning {
         (is_number(bounds.next()?) && bounds.all(is_number)).then(|| Self::numbers_as_text("string_range", field))
     }
 
-    /// For a sort by a string field, if most of a sample of its values are numbers without padding.
+    /// For a sort by a string field, if most of a sample of its values are numbers without a fixed width.
     pub(crate) fn string_sort(field: &str, sample: &[String]) -> Option<Self> {
-        let mut numbers = sample.iter().filter(|value| is_number(value));
-        let are_most = numbers.clone().count() * 2 > sample.len();
-        // Times in Unix seconds have ten digits, so they sort correctly.
-        let are_times = numbers.clone().all(|number| number.len() == 10 && number.starts_with('1'));
-        (are_most && !are_times && !numbers.any(|number| is_zero_padded(number)))
-            .then(|| Self::numbers_as_text("string_sort", field))
+        let numbers: Vec<_> = sample.iter().filter(|value| is_number(value)).collect();
+        let width = |number: &str| number.bytes().take_while(u8::is_ascii_digit).count();
+        let first_width = width(numbers.first()?);
+        // Unix times have at least ten digits.
+        let has_fixed_width = numbers.iter().all(|it| width(it) == first_width && !it.contains(['e', 'E']))
+            && (first_width >= 10 || numbers.iter().any(|number| is_zero_padded(number)));
+        (numbers.len() * 2 > sample.len() && !has_fixed_width).then(|| Self::numbers_as_text("string_sort", field))
     }
 
     fn numbers_as_text(code: &'static str, field: &str) -> Self {

@@ -98,7 +98,7 @@ impl<'a> Parser<'a> {
             if !is_first
                 && conjunction.is_none()
                 && mark.is_none()
-                && self.request.dialect == Dialect::Checked
+                && self.request.dialect != Dialect::Solr
                 && lexer.is_at_lone_star()
             {
                 if !lexer.follows_blank() {
@@ -162,7 +162,7 @@ impl<'a> Parser<'a> {
                 }
                 (self.condition(lexer, field, token, distance)?, boost)
             }
-            Token::Not if own_field.is_some() && self.request.dialect == Dialect::Checked => {
+            Token::Not if own_field.is_some() && self.request.dialect != Dialect::Solr => {
                 return Err(mistakes::negated_value(&lexer.unexpected(), field.unwrap_or_default()));
             }
             _ => return Err(lexer.unexpected()),
@@ -183,11 +183,11 @@ impl<'a> Parser<'a> {
         let Some(name) = field.or(self.request.default_field.as_deref()).or(self.schema.default_field.as_deref())
         else {
             return match self.request.dialect {
-                Dialect::Checked if token == Token::Wildcard("*") => Ok(Some(Query::All)),
-                Dialect::Checked => Err(mistakes::missing_field(token)),
                 Dialect::Solr => {
                     Err(QueryError("no field name specified in query and no default specified via 'df' param".into()))
                 }
+                _ if token == Token::Wildcard("*") => Ok(Some(Query::All)),
+                _ => Err(mistakes::missing_field(token)),
             };
         };
         if token == Token::Wildcard("*") && matches!(field, None | Some("*")) {
@@ -208,6 +208,9 @@ impl<'a> Parser<'a> {
                 }
                 _ => {}
             }
+        }
+        if let Token::Regex(text) = token {
+            self.warn(|| Warning::regex_syntax(text));
         }
         let field = self.schema.searchable(name)?;
         let mut on = Conditions {

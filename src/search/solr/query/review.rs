@@ -6,7 +6,7 @@ use strsim::{normalized_damerau_levenshtein as similarity, osa_distance};
 
 use super::mistakes::Warning;
 use crate::search::solr::error::{QueryError, excerpt};
-use crate::search::solr::request::Request;
+use crate::search::solr::request::{Dialect, Request};
 use crate::search::solr::schema::Schema;
 
 const WARNINGS_MAX: usize = 10;
@@ -28,13 +28,14 @@ pub(crate) enum Usage {
 #[derive(Default)]
 pub(crate) struct Review {
     pub(crate) warnings: Vec<Warning>,
+    is_strict: bool,
     pub(crate) fields: BTreeMap<String, Usage>,
 }
 
 impl Review {
     /// Starts with the fields that the request names outside its queries.
     pub(super) fn new(schema: &Schema, request: &Request) -> Self {
-        let mut review = Self::default();
+        let mut review = Self { is_strict: request.dialect == Dialect::Strict, ..Self::default() };
         for name in request.fields.patterns.iter().filter(|name| !name.contains(['*', '?'])) {
             review.add_field(schema, name, Usage::Returned);
         }
@@ -49,14 +50,28 @@ impl Review {
         review
     }
 
-    pub(crate) fn is_full(&self) -> bool {
+    fn is_full(&self) -> bool {
         self.warnings.len() == WARNINGS_MAX
     }
 
-    pub(crate) fn warn(&mut self, warning: Warning) {
+    pub(super) fn warn(&mut self, warning: Warning) {
         if !self.is_full() && !self.warnings.contains(&warning) {
             self.warnings.push(warning);
         }
+    }
+
+    /// Whether it would change the response if the index lacked this field.
+    pub(crate) fn needs_lookup(&self, schema: &Schema, name: &str) -> bool {
+        !self.is_full() || (self.is_strict && schema.field(name).is_none_or(|field| !field.is_indexed))
+    }
+
+    /// Refuses a strict request with a mistake, and warns about any other.
+    pub(crate) fn report(&mut self, mistake: Warning) -> Result<(), QueryError> {
+        if self.is_strict {
+            return Err(mistake.refusal());
+        }
+        self.warn(mistake);
+        Ok(())
     }
 
     /// Records a field that must be looked up in the index.
@@ -73,7 +88,8 @@ impl Review {
         }
     }
 
-    /// Reports a field that has no terms in the index. Returns an error if Solr would refuse the request.
+    /// Reports a field that has no terms in the index. If the schema indexes the field, the result is correct,
+    /// so that is only a warning.
     pub(crate) fn report_unknown(
         &mut self,
         schema: &Schema,
@@ -104,7 +120,11 @@ impl Review {
         if is_error {
             return Err(QueryError(message));
         }
-        self.warn(Warning { code: "unknown_field", message });
+        let warning = Warning { code: "unknown_field", message };
+        if !is_indexed(name) {
+            return self.report(warning);
+        }
+        self.warn(warning);
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! Search warnings, facets and indexing problems, in `/v1` and in `ombak search`.
+//! Mistakes in queries, facets and indexing problems, in `/v1` and in `ombak search`.
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value as Json, json};
@@ -27,6 +27,21 @@ fn get(server: &Server, path: &str) -> Json {
 fn search(server: &Server, request: &str) -> Json {
     let (query, rest) = request.split_at(request.find('&').unwrap_or(request.len()));
     get(server, &format!("/v1/search/i?q={}{rest}", utf8_percent_encode(query, NON_ALPHANUMERIC)))
+}
+
+/// Returns the warning that a request gets with `solr=true`, after checking that it is otherwise refused for that reason.
+#[track_caller]
+fn mistake(server: &Server, request: &str) -> Json {
+    let (strict, lenient) = (search(server, request), search(server, &format!("{request}&solr=true")));
+    assert!(lenient["total"].is_u64(), "{request}: {lenient}");
+    match lenient["warnings"][0]["message"].as_str() {
+        Some(message) => {
+            assert_eq!(strict["status"], 422, "{request}: {strict}");
+            assert!(strict["detail"].as_str().unwrap().starts_with(message), "{request}: {strict}");
+        }
+        None => assert_eq!(strict, lenient, "{request}"),
+    }
+    lenient["warnings"][0].clone()
 }
 
 #[test]
@@ -73,36 +88,44 @@ fn errors_show_the_correct_form() {
 }
 
 #[test]
-fn unknown_fields_get_a_warning_with_the_nearest_name() {
+fn unknown_fields_are_reported_with_the_nearest_name() {
     let server = start();
     for (request, ending) in [
         ("name:Ann", "the field 'name' is not indexed: did you mean 'name_register'?"),
         ("name_regster:Ann", "'name_register'?"),
         ("-nme:Ann", "'name_register'?"),
-        ("Name_set:(Ann Bo)", "no indexed object has the field 'Name_set': did you mean 'name_register'?"),
         ("home.city:Ubud", "'home_map.city_register'?"),
         ("home_map:*", "'home_map.FIELD', such as 'home_map.city_register'"),
         ("&fields=h_map", "'h_map.FIELD'"),
         ("key:Ann", "'_yz_rk'?"),
         ("_yz_key:Ann", "'_yz_rk'?"),
         ("age:31", "'age_i' for an integer"),
-        ("zip_register:1", "no indexed object has the field 'zip_register'"),
         ("Ann&default_field=name", "'name_register'?"),
         ("&filter=ok:on", "'ok_flag'?"),
         ("&facet=ok", "'ok_flag'?"),
         ("&fields=ok", "'ok_flag'?"),
+    ] {
+        let warning = mistake(&server, request);
+        assert_eq!(warning["code"], "unknown_field", "{request}");
+        assert!(warning["message"].as_str().unwrap().ends_with(ending), "{request}: {warning}");
+    }
+    // The schema indexes these fields, so the results are correct.
+    for (request, ending) in [
+        ("Name_set:(Ann Bo)", "no indexed object has the field 'Name_set': did you mean 'name_register'?"),
+        ("zip_register:1", "no indexed object has the field 'zip_register'"),
         ("&sort=scor_counter+desc", "'score_counter'?"),
     ] {
         let warnings = &search(&server, request)["warnings"];
         assert_eq!(json!([warnings[0]["code"], warnings[1]]), json!(["unknown_field", null]), "{request}");
         assert!(warnings[0]["message"].as_str().unwrap().ends_with(ending), "{request}: {warnings}");
     }
-    let many: String = (0..30).map(|number| format!("f{number}:x ")).collect();
+    let many: String = (0..30).map(|number| format!("f{number}_s:x ")).collect();
     assert_eq!(search(&server, &many)["warnings"].as_array().unwrap().len(), 10);
+    assert_eq!(search(&server, &format!("{many} -zip:1"))["status"], 422);
 }
 
 #[test]
-fn only_misleading_syntax_gets_a_warning() {
+fn only_misleading_syntax_is_refused() {
     let server = start();
     for (query, code) in [
         ("a AND b OR c", Some("mixed_operators")),
@@ -123,6 +146,11 @@ fn only_misleading_syntax_gets_a_warning() {
         ("name_register:[2030-01-01T00:00:00Z+1DAY TO *]", Some("string_date")),
         ("name_register:Ann *", Some("lone_star")),
         ("* NOW [NOWAK TO 2030-01-01T00:00:00Z] *:*", None),
+        ("/^Ann/", Some("regex_syntax")),
+        ("/Ann$/", Some("regex_syntax")),
+        (r"/[\d]+/", Some("regex_syntax")),
+        ("/.*@example.com/", Some("regex_syntax")),
+        (r#"/[^@$]\^\@\\d"^\d"/"#, None),
         ("+a OR b", Some("mixed_operators")),
         ("+a +(b OR c) d", None),
         ("[010 TO 030] [1 TO Z] [* TO *] score_counter:[1 TO 5] name_register:(O'Neil \">A\")", None),
@@ -132,10 +160,13 @@ fn only_misleading_syntax_gets_a_warning() {
         ("(NOT b)", None),
         ("name_register:or name_register:a=b \"and\" score_counter:* _yz_err:1&sort=score+desc&fields=*_x", None),
     ] {
-        let page = search(&server, &format!("{query}&default_field=name_register"));
-        assert!(page["total"].is_u64(), "{query}: {page}");
-        assert_eq!(page["warnings"][0]["code"].as_str(), code, "{query}: {page}");
+        let warning = mistake(&server, &format!("{query}&default_field=name_register"));
+        assert_eq!(warning["code"].as_str(), code, "{query}: {warning}");
     }
+    assert_eq!(mistake(&server, "&filter=name_register:[10+TO+30]")["code"], "string_range");
+    assert_eq!(get(&server, "/search/query/i?wt=json&q=-kind:a")["response"]["numFound"], 3);
+    let refused = server.ombak(&["search", "query", "i", "name:Ann"]);
+    assert!(!refused.status.success() && text(&refused.stderr).contains("'name_register'?"), "{refused:?}");
 }
 
 #[test]
@@ -173,7 +204,7 @@ fn indexing_problems_are_counted_and_listed_until_they_are_fixed() {
     assert_eq!(client.refused("GET", "/v1/search/i/problems?after=!", ""), "422 invalid");
     assert_eq!(client.refused("GET", "/v1/search/j/problems", ""), "404 no_such_index");
 
-    let warnings = text(&server.ombak(&["search", "query", "i", "name:Ann"]).stderr);
+    let warnings = text(&server.ombak(&["search", "query", "i", "name:Ann", "--solr"]).stderr);
     assert!(warnings.contains("'name_register'?") && warnings.contains("0 missing and 2 incomplete"), "{warnings}");
     let listed = server.ombak(&["search", "problems", "i", "--limit", "1"]);
     assert!(text(&listed.stdout).starts_with("maps/b\tAnn\tincomplete\tfield 'photo_register'"), "{listed:?}");
@@ -189,21 +220,27 @@ fn indexing_problems_are_counted_and_listed_until_they_are_fixed() {
 }
 
 #[test]
-fn sorting_numbers_in_a_register_gets_a_warning() {
+fn sorting_numbers_as_text_is_refused() {
     let server = start();
-    for (name, score) in [("Ann", 9), ("Bo", 25), ("Cy", 100)] {
-        let (padded, time) = (format!("{score:03}"), 1_900_000_000 + score);
-        let fields = json!({ "score_register": score, "padded_register": padded, "time_register": time });
-        Client::of(&server).write("POST", &key("maps", name), json!({ "update": fields }));
+    let write = |number: u64| {
+        let fields = json!({
+            "score_register": number * number,
+            "padded_register": format!("{number:03}"),
+            "time_register": 1_900_000_000 + number,
+            "ms_register": 1_900_000_000_000 + number,
+            "mixed_register": if number == 7 { json!("007") } else { json!(number) },
+            "last_register": if number == 7 { 5 } else { 1_900_000_000 + number },
+            "login_register": if number < 40 { json!(number) } else { json!(format!("user{number}")) },
+        });
+        json!({ "key": number.to_string(), "update": fields })
+    };
+    let writes = json!({ "writes": (0..200).map(write).collect::<Json>() });
+    assert_eq!(Client::of(&server).text("POST", "/v1/types/maps/buckets/b/write", &writes.to_string()).0, 200);
+    for (fields, code) in [("score mixed last", Some("string_sort")), ("padded time ms login name", None)] {
+        for field in fields.split(' ') {
+            let warning = mistake(&server, &format!("&consistent=true&sort={field}_register+desc"));
+            assert_eq!(warning["code"].as_str(), code, "{field}");
+        }
     }
-    for (field, code) in [
-        ("score_register", Some("string_sort")),
-        ("padded_register", None),
-        ("time_register", None),
-        ("name_register", None),
-        ("score_counter", None),
-    ] {
-        let page = search(&server, &format!("&consistent=true&sort={field}+desc"));
-        assert_eq!((page["total"].as_u64(), page["warnings"][0]["code"].as_str()), (Some(3), code), "{field}");
-    }
+    assert_eq!(mistake(&server, "&sort=score_counter+desc"), Json::Null);
 }

@@ -16,7 +16,7 @@ pub(super) fn schemas() -> Named {
     let facets = json!({ "type": "object", "additionalProperties": list(schema("FacetCount")) });
     let page = json!({
         "total": count(), "missing": missing, "incomplete": incomplete,
-        "warnings": described("Probable mistakes in the request. Omitted if empty.", list(schema("SearchWarning"))),
+        "warnings": described("Fields that no indexed object has, and with `solr=true` probable mistakes. Omitted if empty.", list(schema("SearchWarning"))),
         "facets": described("The most frequent values of each `facet` field among all matches.", facets),
         "hits": list(schema("SearchHit")), "objects": list(schema("Item")),
         "next": described("Pass this value as `start` to get the next page. Null on the last page.", or_null(count())),
