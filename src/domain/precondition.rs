@@ -39,6 +39,8 @@ pub(crate) enum Unmet {
     Condition(FailedCondition),
     /// The update names a nested field with a dot.
     DottedName(DottedName),
+    /// The context belongs to another object, so the write would remove nothing.
+    ForeignContext,
     /// A replacement tries to change the read-only expiry time.
     EditedExpiry,
     /// A replacement's expiry time does not match the TTL, which may have changed since the client's read.

@@ -37,7 +37,7 @@ impl Reason {
             Unmet::Matches(_) | Unmet::Unchanged(_) => Self::Exists,
             Unmet::Stale => Self::Stale,
             Unmet::OtherTtl => Self::OtherTtl,
-            Unmet::DottedName(_) | Unmet::EditedExpiry => Self::Invalid,
+            Unmet::DottedName(_) | Unmet::ForeignContext | Unmet::EditedExpiry => Self::Invalid,
             Unmet::Missing(_) => return None,
         })
     }

@@ -6,8 +6,10 @@ use super::put::WriteOutcome;
 use super::requirements::Requirements;
 use super::{DeleteRequest, Engine, EngineError, Guarantees, ReadOptions, check_hooks, consistent};
 use crate::domain::datatype::condition::Conditions;
+use crate::domain::datatype::overwrite;
 use crate::domain::key::ObjectName;
 use crate::domain::object::{Delete, ObjectError};
+use crate::domain::precondition::Unmet;
 use crate::domain::props::BucketProps;
 use crate::domain::quorum::Quorum;
 use crate::domain::selection::{LiveCells, Selection};
@@ -131,8 +133,15 @@ impl Change for DeleteChange<'_> {
     }
 
     fn resolve(&mut self, write: &Write<'_>, seen: LiveCells) -> Result<Resolution, EngineError> {
-        if let Some(unmet) = self.requirements.unmet(write, &seen)? {
-            return Ok(Err(unmet));
+        if write.has_foreign_context() {
+            return Ok(Err(Unmet::ForeignContext));
+        }
+        let is_outdated =
+            write.is_in_transaction && write.context.as_ref().is_some_and(|it| !overwrite::is_unchanged(it, &seen));
+        match self.requirements.unmet(write, &seen)? {
+            None | Some(Unmet::Missing(_)) if is_outdated => return Ok(Err(Unmet::Changed)),
+            Some(unmet) => return Ok(Err(unmet)),
+            None => {}
         }
         let inner = &write.engine.inner;
         let props = write.props;

@@ -109,7 +109,7 @@ pub use self::requests::{DeleteRequest, PutRequest};
 pub(crate) use self::requests::{Guarantees, UpdateGuarantees};
 pub(crate) use self::scan::Scanned;
 pub(crate) use self::search_feed::SearchFeed;
-pub(crate) use self::transaction::{Action, TRANSACTION_OBJECTS_MAX, WriteRequest};
+pub(crate) use self::transaction::{Action, TRANSACTION_OBJECTS_MAX, TransactionWrites, WriteRequest};
 pub use self::update::Update;
 pub(crate) use self::update::{UpdateOutcome, UpdatedObject};
 pub(crate) use self::watch::state::State;

@@ -251,6 +251,9 @@ impl Change for PutChange {
         if let Some(unmet) = write.unmet(&seen)? {
             return Ok(Err(unmet));
         }
+        if write.has_foreign_context() && object::exists(&seen) {
+            return Ok(Err(Unmet::ForeignContext));
+        }
         let Write { engine, name, props, .. } = *write;
         let dot = engine.inner.clock.draw()?;
         self.content.modified = engine.inner.clock.wall();

@@ -29,6 +29,9 @@ pub(crate) struct Guarantees {
     pub(crate) ignores_absent: bool,
     /// Whether a put without a context replaces the state that its preconditions name.
     pub(crate) infers_context: bool,
+    /// Whether a write is refused if it has a mistaken [dotted name](crate::domain::datatype::dotted), or needs a context
+    /// and has that of another object. Riak accepts both.
+    pub(crate) refuses_mistakes: bool,
     /// Whether an update without a sink returns an [`UpdatedObject`](super::UpdatedObject).
     pub(crate) returns_object: bool,
 }
@@ -44,8 +47,6 @@ impl Guarantees {
 #[derive(Debug, Default)]
 pub(crate) struct UpdateGuarantees {
     pub(crate) write: Guarantees,
-    /// Whether an update with a mistaken [dotted name](crate::domain::datatype::dotted) is refused.
-    pub(crate) checks_dotted_names: bool,
     /// Conditions on the value of a data type before an update.
     pub(crate) conditions: Conditions,
     /// Whether an update replaces the whole value. Its context, if it has one, must then be current.

@@ -3,7 +3,7 @@
 use super::EngineError;
 use super::coordinator::Write;
 use crate::domain::datatype::condition::Conditions;
-use crate::domain::datatype::dotted::{self, DottedField, Exempt};
+use crate::domain::datatype::dotted::{self, DottedField, Repeatable};
 use crate::domain::precondition::Unmet;
 use crate::domain::selection::{LiveCells, Selection};
 
@@ -14,7 +14,7 @@ pub(super) struct Requirements<'a> {
 
 impl<'a> Requirements<'a> {
     pub(super) fn new(conditions: &'a Conditions) -> Self {
-        Self { conditions, dotted: dotted::fields(None, Exempt::Nothing, conditions) }
+        Self { conditions, dotted: dotted::fields(None, Repeatable::Nothing, conditions) }
     }
 
     pub(super) fn selections(&self) -> Vec<Selection> {

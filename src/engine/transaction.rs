@@ -2,7 +2,11 @@
 
 use std::sync::Arc;
 
-use super::coordinator::{Aborted, Change, Kind, Planned, Resolution, Transaction, Write};
+use bytes::Bytes;
+
+use super::coordinator::{
+    Aborted, Change, Coordinator, Ending, Kind, Planned, Resolution, Transaction, TransactionKey, Write,
+};
 use super::put::WriteOutcome;
 use super::read_view::ReadView;
 use super::requirements::Requirements;
@@ -12,7 +16,8 @@ use super::{
 };
 use crate::domain::datatype::condition::Conditions;
 use crate::domain::idempotency::{Fingerprint, IdempotencyKey};
-use crate::domain::key::ObjectName;
+use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::metadata::MetadataSize;
 use crate::domain::props::BucketProps;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::transactions;
@@ -26,7 +31,7 @@ pub(crate) enum Action {
     Put(PutRequest),
     Update(DataTypeBucket, Update),
     Delete(DeleteRequest),
-    /// Checks the conditions, and writes nothing. This is for transactions.
+    /// Checks the conditions, and writes nothing.
     Check,
 }
 
@@ -34,6 +39,38 @@ pub(crate) enum Action {
 pub(crate) struct WriteRequest {
     pub(crate) action: Action,
     pub(crate) guarantees: UpdateGuarantees,
+}
+
+/// The writes of a transaction. They are counted as they are parsed, because parsed writes need much more memory than
+/// their text.
+#[derive(Default)]
+pub(crate) struct TransactionWrites {
+    writes: Vec<(ObjectName, WriteRequest)>,
+    elements: usize,
+    names_bytes: usize,
+}
+
+impl TransactionWrites {
+    /// # Errors
+    /// When the writes together exceed the limits of one update.
+    pub(crate) fn push(&mut self, engine: &Engine, name: ObjectName, request: WriteRequest) -> Result<(), Aborted> {
+        let limits = engine.inner.options.update_limits;
+        let (elements, names_bytes) = match &request.action {
+            Action::Update(_, update) => limits.measure(&update.operation).map_err(Aborted::at(self.writes.len()))?,
+            Action::Put(put) => {
+                let size = MetadataSize::of(&name, &put.content, &put.indexes);
+                (size.elements, size.names_bytes)
+            }
+            Action::Delete(_) | Action::Check => (0, 0),
+        };
+        self.elements += elements;
+        self.names_bytes = self.names_bytes.saturating_add(names_bytes);
+        if self.elements > limits.elements_max || self.names_bytes > limits.names_size_bytes_max {
+            return Err(Cause::LargeTransaction { elements_max: limits.elements_max }.error().into());
+        }
+        self.writes.push((name, request));
+        Ok(())
+    }
 }
 
 impl Engine {
@@ -52,12 +89,29 @@ impl Engine {
             Action::Delete(request) => {
                 self.delete_if(name, request, &guarantees.write, &guarantees.conditions, receipt).await?
             }
-            Action::Check => return Err(Cause::NoTransactions.error().into()),
+            Action::Check => Box::pin(self.check_alone(name, &guarantees, receipt)).await?,
         };
         Ok(match outcome {
             WriteOutcome::Applied | WriteOutcome::AppliedAndRead(_) => UpdateOutcome::Applied,
             WriteOutcome::Unmet(unmet) => UpdateOutcome::Unmet(unmet),
         })
+    }
+
+    async fn check_alone(
+        &self,
+        name: &ObjectName,
+        guarantees: &UpdateGuarantees,
+        receipt: &mut Receipt,
+    ) -> Result<WriteOutcome, EngineError> {
+        let props = self.plain_props(&name.bucket)?;
+        let Planned { mut write, mut change, key } =
+            self.plan_check(name, &props, &guarantees.write, &guarantees.conditions);
+        let mut coordinator = Coordinator::default();
+        match coordinator.run(&mut write, &mut change, key, receipt).await? {
+            Ending::Written | Ending::Unchanged | Ending::Replayed => Ok(WriteOutcome::Applied),
+            Ending::Unmet(unmet) => Ok(WriteOutcome::Unmet(*unmet)),
+            Ending::Invalid(error) => Err(*error),
+        }
     }
 
     /// Runs the checks of a write that need no stored data.
@@ -89,8 +143,9 @@ impl Engine {
     /// must have it too. If `returns_objects` is set, this returns the state in which the transaction ended.
     pub(crate) async fn transact(
         &self,
-        writes: Vec<(ObjectName, WriteRequest)>,
+        TransactionWrites { writes, .. }: TransactionWrites,
         key: Option<&IdempotencyKey>,
+        user: Option<&str>,
         returns_objects: bool,
         receipt: &mut Receipt,
     ) -> Result<Option<ReadView<'_>>, Aborted> {
@@ -106,13 +161,15 @@ impl Engine {
             entries.push(self.plan(name, props, action, guarantees).map_err(Aborted::at(entries.len()))?);
         }
 
-        // The idempotency key belongs to the empty key of the first bucket by name. No other write has that object.
+        // Both ids of the idempotency key belong to an object with an empty key, which no other write has.
+        let owner = |bucket| ObjectName { bucket, key: Bytes::new() };
         let bucket = subjects.iter().map(|(name, ..)| &name.bucket).min_by_key(|it| (&it.bucket_type, &it.bucket));
-        let owner = bucket.map(|bucket| ObjectName { bucket: bucket.clone(), key: Default::default() });
-        let key = owner.as_ref().zip(key).map(|(name, key)| KeyedWrite {
-            name,
-            id: key.id_for(name),
-            fingerprint: fingerprint(entries.iter().filter_map(|entry| entry.key.as_ref())),
+        let of_user = || BucketName { bucket_type: Bytes::new(), bucket: user.unwrap_or_default().to_owned().into() };
+        let owners = bucket.filter(|_| key.is_some()).map(|bucket| [bucket.clone(), of_user()].map(owner));
+        let key = owners.as_ref().zip(key).map(|(owners, key)| {
+            let fingerprint = fingerprint(entries.iter().filter_map(|entry| entry.key.as_ref()));
+            let [outcome, claim] = owners.each_ref().map(|name| KeyedWrite { name, id: key.id_for(name), fingerprint });
+            TransactionKey { outcome, claim }
         });
         Transaction::new(self, entries).run(key, returns_objects, receipt).await
     }
@@ -147,8 +204,10 @@ impl Engine {
         guarantees: &'a Guarantees,
         conditions: &'a Conditions,
     ) -> Planned<'a, Check<'a>> {
+        let mut write = Write::new(self, Kind::Check, name, props, None, WriteOptions::default(), guarantees);
+        write.demand.is_conditional = true;
         Planned {
-            write: Write::new(self, Kind::Check, name, props, None, WriteOptions::default(), guarantees),
+            write,
             change: Check(Requirements::new(conditions)),
             key: guarantees.keyed(name, None, |hash| hash.bytes(b"check").requirements(conditions, false)),
         }
@@ -165,6 +224,9 @@ struct Check<'a>(Requirements<'a>);
 
 impl Change for Check<'_> {
     fn validate(&mut self, write: &mut Write<'_>) -> Result<(), EngineError> {
+        if !self.conditions().is_empty() {
+            write.engine.check_consistency()?;
+        }
         write.engine.inner.check_name(write.name)
     }
 

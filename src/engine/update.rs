@@ -11,10 +11,10 @@ use super::datatypes::DataTypeBucket;
 use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
 use super::reads::send_value;
 use super::{Engine, EngineError, UpdateGuarantees, WriteOptions, check_hooks};
-use crate::domain::cell::Path;
+use crate::domain::cell::{CellKey, Element, Path};
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::condition::Conditions;
-use crate::domain::datatype::dotted::{self, DottedField, Exempt};
+use crate::domain::datatype::dotted::{self, DottedField, Repeatable};
 use crate::domain::datatype::update::{Request, resolve_with};
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
 use crate::domain::datatype::{DataType, ELEMENT_BYTES, Operation, overwrite};
@@ -188,15 +188,15 @@ impl Change for UpdateChange<'_> {
             super::expiry::note_deadline(&write.name.bucket, write.expiry.check_operation(&self.operation)?);
         }
         write.decode_context()?;
-        if self.guarantees.checks_dotted_names {
+        if write.guarantees.refuses_mistakes {
             // A replacement may create any field.
             let operation = (!self.guarantees.replaces_value).then_some(&self.operation);
-            let exempt = match write.context {
-                _ if write.guarantees.ignores_absent => Exempt::AllRemovals,
-                Some(_) => Exempt::FieldRemovals,
-                None => Exempt::Nothing,
+            let repeatable = match write.context {
+                _ if write.guarantees.ignores_absent => Repeatable::AllRemovals,
+                Some(_) => Repeatable::FieldRemovals,
+                None => Repeatable::Nothing,
             };
-            self.dotted = dotted::fields(operation, exempt, &self.guarantees.conditions);
+            self.dotted = dotted::fields(operation, repeatable, &self.guarantees.conditions);
         }
         Ok(())
     }
@@ -238,9 +238,9 @@ impl Change for UpdateChange<'_> {
         let UpdateGuarantees { conditions, replaces_value, .. } = self.guarantees;
         let mut selections = match replaces_value {
             true => Vec::from_iter(self.edit_memory.is_some().then(|| Selection::Subtree(Path::root()))),
-            false => self.operation.plan(write.context.is_some()),
+            false => self.operation.plan(write.context.is_some() && !write.is_in_transaction),
         };
-        let needs_object = self.needs_object();
+        let needs_object = self.needs_object() || (write.is_in_transaction && write.context.is_some());
         if write.guarantees.is_conditional() || *replaces_value || needs_object {
             selections.extend(Selection::values());
         } else if !write.engine.inner.store.has_eager_tombstones() {
@@ -308,9 +308,14 @@ impl UpdateChange<'_> {
         if let Err(name) = dotted::check_cells(&self.dotted, seen) {
             return Ok(Some(Unmet::DottedName(name)));
         }
-        if !write.demand.is_conditional {
-            return Ok(None);
+        if write.has_foreign_context() && self.removed().next().is_some() {
+            return Ok(Some(Unmet::ForeignContext));
         }
+        let unmet = if write.demand.is_conditional { self.unmet_condition(write, seen)? } else { None };
+        Ok(unmet.or_else(|| (write.is_in_transaction && self.misses_removal(write, seen)).then_some(Unmet::Changed)))
+    }
+
+    fn unmet_condition(&self, write: &Write<'_>, seen: &LiveCells) -> Result<Option<Unmet>, EngineError> {
         let is_outdated = |context| !overwrite::is_unchanged(context, seen);
         if self.guarantees.replaces_value && write.context.as_ref().is_some_and(is_outdated) {
             return Ok(Some(Unmet::Changed));
@@ -319,14 +324,33 @@ impl UpdateChange<'_> {
         Ok(unmet.or_else(|| self.check_end(write, seen)))
     }
 
+    /// What the update removes with its context. A replacement uses its context only as a condition.
+    fn removed(&self) -> impl Iterator<Item = CellKey> {
+        (!self.guarantees.replaces_value).then(|| self.operation.removed()).into_iter().flatten()
+    }
+
+    /// Whether a removal would leave data that was written after the client's read, or finds that another client may
+    /// have removed its target first.
+    fn misses_removal(&self, write: &Write<'_>, seen: &LiveCells) -> bool {
+        let Some(context) = &write.context else { return false };
+        let may_be_absent = write.guarantees.ignores_absent || overwrite::is_unchanged(context, seen);
+        self.removed().any(|key| match seen.at(&key) {
+            [] => !may_be_absent && key.element != Element::Flag,
+            cells => cells.iter().any(|cell| !context.covers(cell.dot)),
+        })
+    }
+
     /// Checks that the client has not edited the expiry time that it read, unless it also assigns that deadline.
     fn check_end(&self, Write { context, expiry, .. }: &Write<'_>, seen: &LiveCells) -> Option<Unmet> {
-        let sent = self.guarantees.expires_at?;
-        // A copy has the time of another map, whose context decodes as empty.
-        let is_from_this_map = context.as_ref().is_some_and(|context| !context.is_empty());
+        // A new map is a copy, and has the time of its original.
+        let sent = self.guarantees.expires_at.filter(|_| !seen.data_type_clock().is_empty())?;
         let ends = [expiry.end(seen), expiry.check_operation(&self.operation).ok().flatten()];
-        let differs = is_from_this_map && ends.into_iter().flatten().all(|end| end.as_millis() != sent.as_millis());
-        differs.then_some(if expiry.has_deadlines() { Unmet::EditedExpiry } else { Unmet::OtherTtl })
+        let differs = ends.into_iter().flatten().all(|end| end.as_millis() != sent.as_millis());
+        differs.then_some(if expiry.has_deadlines() || context.is_none() {
+            Unmet::EditedExpiry
+        } else {
+            Unmet::OtherTtl
+        })
     }
 
     /// Resolves removals from a missing object. The context may cover writes that are still on their way from another

@@ -284,8 +284,10 @@ fn a_map_that_will_expire_can_be_copied_and_imported() {
         client.write("POST", &paths[2], until("2998-01-01T00:00:00Z"));
         read.as_object_mut().unwrap().remove("context");
         let if_match = format!("If-Match: {}", client.send("GET", &paths[2], &[], "").2);
+        let mut timeless = read.clone();
+        timeless.as_object_mut().unwrap().remove("expires_at");
         for headers in [&[&if_match[..]][..], &["If-Match: *"], &[]] {
-            assert_eq!(client.send("PUT", &paths[2], headers, &read.to_string()).0, 204, "{headers:?}");
+            assert_eq!(client.send("PUT", &paths[2], headers, &timeless.to_string()).0, 204, "{headers:?}");
         }
         read["bucket_type"] = json!("maps");
         read["bucket"] = json!(target);
@@ -315,6 +317,26 @@ fn a_replacement_is_not_invalid_because_the_ttl_has_changed() {
     assert_eq!(client.refused("PUT", path, &read), "412 precondition_failed");
     let read = client.get(path);
     client.write("PUT", path, read);
+}
+
+#[test]
+fn a_replacement_without_a_context_cannot_edit_the_expiry_time() {
+    let server = start();
+    set_props(&server, "maps/ttl", json!({ "expire_after_ms": "1d" }));
+    set_props(&server, "maps/lasting", json!({ "expire_after_ms": 0 }));
+    let client = &mut Client::of(&server);
+    for bucket in ["b", "ttl", "lasting"] {
+        let path = &format!("/v1/types/maps/buckets/{bucket}/keys/k");
+        client.write("POST", path, until(FUTURE));
+        let before = client.get(path);
+        let mut read = before.clone();
+        read.as_object_mut().unwrap().remove("context");
+        let mut edited = read.clone();
+        edited["expires_at"] = "3000-01-01T00:00:00Z".into();
+        assert_eq!(client.refused("PUT", path, edited), "422 invalid", "{bucket}");
+        assert_eq!(client.get(path), before);
+        client.write("PUT", path, read);
+    }
 }
 
 #[test]

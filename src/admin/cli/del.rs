@@ -27,6 +27,7 @@ pub struct DelArgs {
 
 pub(crate) async fn run(args: &DelArgs, effective: &Effective) -> Result<Outcome, CliError> {
     let name = args.target.object()?;
+    name.check_context("--vclock", args.vclock.as_ref())?;
     let mut client = args.target.connect(effective).await?;
     let request = RpbDelReq {
         bucket: Some(name.bucket),

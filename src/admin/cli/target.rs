@@ -15,7 +15,8 @@ use super::connection::{Server, ServerArgs};
 use super::mistaken_type::{BareName, warn_if_type};
 use crate::admin::config::Effective;
 use crate::api::pbc::client::Client;
-use crate::domain::key::BucketName;
+use crate::domain::context::{CausalContext, ObjectIdentity};
+use crate::domain::key::{self, BucketName};
 use crate::support::text_file;
 
 /// The server and the object of a data command.
@@ -49,6 +50,20 @@ pub(super) struct ObjectName {
     pub(super) bucket_type: Bytes,
     pub(super) bucket: Bytes,
     pub(super) key: Bytes,
+}
+
+impl ObjectName {
+    /// Refuses the context of another object. Over Protocol Buffers, a removal with it would succeed without an effect.
+    pub(super) fn check_context(&self, argument: &'static str, context: Option<&Bytes>) -> Result<(), CliError> {
+        let bucket = BucketName { bucket_type: self.bucket_type.clone(), bucket: self.bucket.clone() };
+        let object = || ObjectIdentity::of(&key::ObjectName { bucket, key: self.key.clone() });
+        match context.filter(|bytes| !bytes.is_empty()).map(|bytes| CausalContext::decode(bytes, object)) {
+            Some(Ok(context)) if context.is_empty() => {
+                Err(CliError::Argument { argument, reason: "the context is not from a read of this object".to_owned() })
+            }
+            _ => Ok(()),
+        }
+    }
 }
 
 impl BucketArgs {

@@ -14,7 +14,7 @@ use crate::admin::config::{Effective, MapOpLayout};
 use crate::api::json::operation::Parser;
 use crate::api::pbc::client::{Client, ClientError, DtFetchReq, DtUpdateReq};
 use crate::domain::cell::FieldName;
-use crate::domain::datatype::dotted::{self, DottedField, Exempt};
+use crate::domain::datatype::dotted::{self, DottedField, Repeatable};
 use crate::domain::datatype::{DataType, FieldValue, Operation, Value};
 
 #[derive(Debug, Args)]
@@ -98,9 +98,12 @@ pub(crate) async fn run(args: &UpdateArgs, effective: &Effective) -> Result<Outc
         }
     }
     let context = context.or_else(|| args.context.clone());
-    let exempt =
-        if context.is_some() || args.idempotency_key.is_some() { Exempt::FieldRemovals } else { Exempt::Nothing };
-    check_dotted_names(&mut client, &name, &dotted::fields(operation.as_ref(), exempt, &conditions)).await?;
+    if operation.as_ref().is_none_or(|operation| operation.removed().next().is_some()) {
+        name.check_context("--context", context.as_ref())?;
+    }
+    let may_repeat = context.is_some() || args.idempotency_key.is_some();
+    let repeatable = if may_repeat { Repeatable::FieldRemovals } else { Repeatable::Nothing };
+    check_dotted_names(&mut client, &name, &dotted::fields(operation.as_ref(), repeatable, &conditions)).await?;
     let request = DtUpdateReq {
         bucket: Some(name.bucket),
         key: Some(name.key),

@@ -248,10 +248,15 @@ impl From<Unmet> for Problem {
                 return Self { condition: Some(failed.index), ..Self::new(Code::PRECONDITION_FAILED, &failed) };
             }
             Unmet::EditedExpiry => {
-                let detail = "`expires_at` is read-only: omit it, and put the deadline in the register that expire_at_field names";
+                let detail = "`expires_at` is read-only, and differs from the expiry time of the stored map: omit it. To set \
+                              a deadline, assign the register that expire_at_field names";
                 return Self::new(Code::INVALID, detail);
             }
             Unmet::DottedName(name) => return Self::new(Code::INVALID, name),
+            Unmet::ForeignContext => {
+                let detail = "nothing was written, because the context is not from a read of this object";
+                return Self::new(Code::INVALID, detail);
+            }
             Unmet::Stale => return EngineError::from(ObjectError::Modified).into(),
             Unmet::OtherTtl => "the bucket's TTL has changed since the read, or the read-only `expires_at` was edited",
             Unmet::Changed | Unmet::Missing(_) => "the object has changed or does not exist",

@@ -199,7 +199,7 @@ impl Condition {
         let compared_sum = |bound: &[u8]| {
             // The client libraries store a null value as this text.
             let text = register.and_then(|register| register.value.as_deref()).filter(|text| text != b"null");
-            Decimal::parse(text.unwrap_or(b"0"))?.compare_sum(counter.value(), Decimal::parse(bound)?)
+            Some(Decimal::parse(text.unwrap_or(b"0"))?.compare_sum(counter.value(), Decimal::parse(bound)?))
         };
         match &self.predicate {
             Predicate::SumAtLeast(bound) => compared_sum(bound).is_some_and(Ordering::is_ge),

@@ -41,29 +41,27 @@ impl<'a> Decimal<'a> {
         self.sign.cmp(&other.sign).then(if self.sign < 0 { magnitude.reverse() } else { magnitude })
     }
 
-    /// Adds an integer, and compares the sum. Returns `None` if that needs more than 38 digits.
-    pub(super) fn compare_sum(self, addend: i128, other: Self) -> Option<Ordering> {
-        if addend == 0 {
-            return Some(self.compare(other));
+    /// Adds an integer, and compares the sum. Large exponents cost no extra time.
+    pub(super) fn compare_sum(self, addend: i128, other: Self) -> Ordering {
+        let digits = addend.unsigned_abs().to_string();
+        let addend = Decimal { sign: addend.signum() as i8, digits: digits.as_bytes(), exponent: digits.len() as i128 };
+        let mut terms = [self, addend, Self { sign: -other.sign, ..other }].map(|term| term.places().peekable());
+        // The terms are added from the highest place down. All lower places together add less than 3 to `sum`.
+        let (mut sum, mut place) = (0_i8, 0);
+        while sum.abs() < 3
+            && let Some(next) = terms.iter_mut().filter_map(|term| Some(term.peek()?.0)).max()
+        {
+            place = if sum == 0 { next } else { place - 1 };
+            let digits = terms.iter_mut().filter_map(|term| Some(term.next_if(|(at, _)| *at == place)?.1));
+            sum = sum * 10 + digits.sum::<i8>();
         }
-        if self.sign == 0 {
-            return Some(Decimal::parse(addend.to_string().as_bytes())?.compare(other));
-        }
-        let terms = [self.as_product()?, (addend, 0), other.as_product()?];
-        let lowest = terms.iter().map(|(_, power)| *power).min()?;
-        let scaled =
-            |(factor, power): (i128, i128)| factor.checked_mul(10_i128.checked_pow((power - lowest).try_into().ok()?)?);
-        let [number, addend, other] = terms.map(scaled);
-        Some(number?.checked_add(addend?)?.cmp(&other?))
+        sum.cmp(&0)
     }
 
-    /// An integer, and the power of ten by which it is multiplied.
-    fn as_product(self) -> Option<(i128, i128)> {
-        let mut digits = self.digits.iter().filter(|byte| **byte != b'.');
-        let (factor, power) = digits.try_fold((0_i128, self.exponent), |(factor, power), digit| {
-            Some((factor.checked_mul(10)?.checked_add((digit - b'0').into())?, power - 1))
-        })?;
-        Some((factor * i128::from(self.sign), power))
+    /// The power of ten and the signed value of each digit.
+    fn places(self) -> impl Iterator<Item = (i128, i8)> {
+        let digits = self.digits.iter().filter(|byte| **byte != b'.');
+        (1..).zip(digits).map(move |(at, digit)| (self.exponent - at, self.sign * (digit - b'0') as i8))
     }
 }
 
@@ -97,19 +95,27 @@ mod tests {
     }
 
     #[test]
-    fn a_sum_is_compared_exactly_or_not_at_all() {
+    fn a_sum_is_compared_exactly() {
         use Ordering::{Equal, Greater, Less};
         for (number, addend, bound, expected) in [
-            ("100", -30, "7e1", Some(Equal)),
-            ("0.1", 2, "2.10", Some(Equal)),
-            ("-10.05", 10, "0", Some(Less)),
-            ("0.30000000000000004", i64::MAX.into(), "9223372036854775807.3", Some(Greater)),
-            ("0", 5, "1e400", Some(Less)),
-            ("1e400", 0, "5", Some(Greater)),
-            ("1e400", 1, "5", None),
+            ("100", -30, "7e1", Equal),
+            ("0.30000000000000004", i64::MAX.into(), "9223372036854775807.3", Greater),
+            ("5.551115123125783e-17", 2_000_000, "1", Greater),
+            ("0", 5, "1e400", Less),
+            ("1e400", 1, "1e400", Greater),
+            ("-1e-9223372036854775807", 1, "1", Less),
+            ("1e50", -1, &"9".repeat(50), Equal),
         ] {
             let [left, right] = [number, bound].map(|text| Decimal::parse(text.as_bytes()).unwrap());
             assert_eq!(left.compare_sum(addend, right), expected, "{number} + {addend} and {bound}");
+        }
+        let tenths = [0, 1, 9, 10, 19, 90, 99, 100, 101, 199, 999, 1000].into_iter().flat_map(|it: i128| [it, -it]);
+        for (number, bound) in tenths.clone().flat_map(|number| tenths.clone().map(move |bound| (number, bound))) {
+            let texts = [number, bound].map(|tenths| format!("{tenths}e-1"));
+            let [left, right] = texts.each_ref().map(|text| Decimal::parse(text.as_bytes()).unwrap());
+            for addend in -200..=200 {
+                assert_eq!(left.compare_sum(addend, right), (number + 10 * addend).cmp(&bound), "{texts:?} {addend}");
+            }
         }
     }
 

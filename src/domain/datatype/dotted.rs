@@ -1,7 +1,8 @@
 //! Finds field names such as `stock_map.left_counter`, whose author probably meant a nested field.
 //!
 //! Search names nested fields in this way, but such a name is also valid for a field of its own. It counts as a mistake
-//! only if the nested map exists and the field with the dotted name does not.
+//! only if the nested map exists and the field with the dotted name does not. A removal that may be repeated counts as
+//! a mistake only if the nested field exists too.
 
 use thiserror::Error;
 
@@ -12,12 +13,15 @@ use crate::domain::key::quoted;
 use crate::domain::selection::{LiveCells, Selection};
 
 const SEPARATOR: &[u8] = b"_map.";
+/// A name with more maps in it is checked only this deep, because each map needs more memory than its name.
+const NESTED_MAPS_MAX: usize = 8;
 
 /// A field whose name starts with the name of a map and a dot.
 #[derive(Debug)]
 pub(crate) struct DottedField {
-    pub(crate) field: Path,
-    pub(crate) map: Path,
+    field: Path,
+    /// The nested map, or the field inside it, whose existence shows that the name is a mistake.
+    nested: Path,
 }
 
 /// A request uses a dotted name for a field of this nested map.
@@ -27,9 +31,9 @@ pub(crate) struct DottedField {
 )]
 pub(crate) struct DottedName(String);
 
-/// The removals that are not checked, because repeating them is valid but would look like a mistake.
+/// The removals that are valid if their target is missing, so that a client can repeat them.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Exempt {
+pub(crate) enum Repeatable {
     Nothing,
     /// Removals of whole fields. A removal inside a missing field would create that field.
     FieldRemovals,
@@ -37,27 +41,31 @@ pub(crate) enum Exempt {
 }
 
 /// All dotted fields that an update or its conditions name.
-pub(crate) fn fields(operation: Option<&Operation>, exempt: Exempt, conditions: &Conditions) -> Vec<DottedField> {
+pub(crate) fn fields(
+    operation: Option<&Operation>,
+    repeatable: Repeatable,
+    conditions: &Conditions,
+) -> Vec<DottedField> {
     let mut found = Vec::new();
     if let Some(Operation::Map(map)) = operation {
-        collect(&Path::root(), map, exempt, &mut found);
+        collect(&Path::root(), map, repeatable, &mut found);
     }
     for fields in conditions.all().iter().map(|condition| condition.path.fields()) {
-        found.extend((0..fields.len()).find_map(|depth| dotted(&fields[..depth], &fields[depth])));
+        found.extend((0..fields.len()).find_map(|depth| dotted(&fields[..depth], &fields[depth], false)));
     }
     found
 }
 
 /// Fails with the first of these fields that is a mistake in the stored map.
 pub(crate) fn check(fields: &[DottedField], exists: impl Fn(&Path) -> bool) -> Result<(), DottedName> {
-    let mistake = fields.iter().find(|dotted| exists(&dotted.map) && !exists(&dotted.field));
-    let map = mistake.and_then(|dotted| dotted.map.fields().last());
+    let mistake = fields.iter().find(|dotted| exists(&dotted.nested) && !exists(&dotted.field));
+    let map = mistake.and_then(|dotted| dotted.nested.fields().get(dotted.field.fields().len() - 1));
     map.map_or(Ok(()), |map| Err(DottedName(format!("{}_map", quoted(&map.name)))))
 }
 
 /// Adds the cells that [`check_cells`] needs.
 pub(crate) fn plan(fields: &[DottedField], selections: &mut Vec<Selection>) {
-    selections.extend(fields.iter().flat_map(|it| [&it.field, &it.map]).map(presence).map(Selection::Key));
+    selections.extend(fields.iter().flat_map(|it| [&it.field, &it.nested]).map(presence).map(Selection::Key));
 }
 
 #[inline]
@@ -69,22 +77,29 @@ fn presence(path: &Path) -> CellKey {
     CellKey { path: path.clone(), element: Element::Presence }
 }
 
-fn collect(path: &Path, map: &MapOperation, exempt: Exempt, found: &mut Vec<DottedField>) {
-    if exempt == Exempt::Nothing {
-        found.extend(map.removes.iter().filter_map(|field| dotted(path.fields(), field)));
-    }
+fn collect(path: &Path, map: &MapOperation, repeatable: Repeatable, found: &mut Vec<DottedField>) {
+    found.extend(map.removes.iter().filter_map(|it| dotted(path.fields(), it, repeatable != Repeatable::Nothing)));
     for update in &map.updates {
-        if update.name.contains(&b'.') && !(exempt == Exempt::AllRemovals && update.operation.only_removes()) {
-            found.extend(dotted(path.fields(), &update.field()));
+        if update.name.contains(&b'.') {
+            let is_repeatable = repeatable == Repeatable::AllRemovals && update.operation.only_removes();
+            found.extend(dotted(path.fields(), &update.field(), is_repeatable));
         }
         if let FieldOperation::Map(inner) = &update.operation {
-            collect(&path.child(update.field()), inner, exempt, found);
+            collect(&path.child(update.field()), inner, repeatable, found);
         }
     }
 }
 
-fn dotted(outer: &[FieldName], field: &FieldName) -> Option<DottedField> {
-    let end = field.name.windows(SEPARATOR.len()).position(|part| part == SEPARATOR)?;
-    let map = FieldName { name: field.name.slice(..end), kind: FieldKind::Map };
-    Some(DottedField { field: Path::of(outer.to_vec(), field.clone()), map: Path::of(outer.to_vec(), map) })
+fn dotted(outer: &[FieldName], field: &FieldName, is_repeatable: bool) -> Option<DottedField> {
+    let mut ends = memchr::memmem::find_iter(&field.name, SEPARATOR).peekable();
+    ends.peek()?;
+    let (mut nested, mut start) = (outer.to_vec(), 0);
+    for end in ends.by_ref().take(if is_repeatable { NESTED_MAPS_MAX } else { 1 }) {
+        nested.push(FieldName { name: field.name.slice(start..end), kind: FieldKind::Map });
+        start = end + SEPARATOR.len();
+    }
+    if is_repeatable && ends.next().is_none() {
+        nested.push(FieldName { name: field.name.slice(start..), kind: field.kind });
+    }
+    Some(DottedField { field: Path::of(outer.to_vec(), field.clone()), nested: nested.into() })
 }

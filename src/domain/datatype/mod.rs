@@ -177,6 +177,16 @@ impl Operation {
         }
     }
 
+    /// The members, fields and flags that the operation removes or disables. Only these need a context.
+    pub(crate) fn removed(&self) -> impl Iterator<Item = CellKey> + use<> {
+        self.plan(false).into_iter().filter_map(|selection| match selection {
+            Selection::Key(key) if matches!(key.element, Element::Member(_) | Element::Presence | Element::Flag) => {
+                Some(key)
+            }
+            _ => None,
+        })
+    }
+
     /// The data type that the operation is for.
     pub fn data_type(&self) -> DataType {
         match self {

@@ -103,7 +103,7 @@ pub(in crate::engine) enum Kind {
     Update,
     /// An update that replaces a whole map.
     Replace,
-    /// The conditions of a transaction on an object that it does not change.
+    /// Conditions on an object that is not changed.
     Check,
 }
 
@@ -128,6 +128,8 @@ pub(in crate::engine) struct Write<'a> {
     /// The condition that a strongly consistent bucket imposes.
     pub(in crate::engine) consistency: Option<PutCondition>,
     pub(in crate::engine) may_wait_for_memory: bool,
+    /// In a transaction, a removal fails if its context is outdated. Otherwise, only the other writes would take effect.
+    pub(in crate::engine) is_in_transaction: bool,
     pub(super) kind: Kind,
     sent_context: Option<Bytes>,
     if_context: Option<Bytes>,
@@ -160,6 +162,7 @@ impl<'a> Write<'a> {
             fetched: None,
             consistency: None,
             may_wait_for_memory: true,
+            is_in_transaction: false,
             kind,
             sent_context,
             if_context: guarantees.if_context.clone(),
@@ -173,6 +176,11 @@ impl<'a> Write<'a> {
             self.context = Some(self.engine.inner.context(self.name, bytes)?);
         }
         Ok(())
+    }
+
+    /// Whether the client has sent a context that covers nothing of this object, and wants to be told.
+    pub(in crate::engine) fn has_foreign_context(&self) -> bool {
+        self.guarantees.refuses_mistakes && self.context.as_ref().is_some_and(CausalContext::is_empty)
     }
 
     pub(super) fn has_riak_context(&self) -> bool {

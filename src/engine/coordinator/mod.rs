@@ -12,7 +12,7 @@ use std::pin::pin;
 pub(super) use self::change::{Change, Kind, Planned, Resolution, Size, Write};
 use self::permit::ObjectPermit;
 pub(crate) use self::transaction::Aborted;
-pub(super) use self::transaction::Transaction;
+pub(super) use self::transaction::{Transaction, TransactionKey};
 use super::idempotency::Once;
 use super::large::Turn;
 use super::reads::unhurried;

@@ -34,6 +34,16 @@ pub(in crate::engine) struct Transaction<'e, 'a> {
     entries: Vec<Planned<'a>>,
 }
 
+/// The two records of a transaction's idempotency key.
+#[derive(Clone, Copy)]
+pub(in crate::engine) struct TransactionKey<'a> {
+    /// Committed with the writes. Its id depends on the first of their buckets by name. Release 0.6.0 knows only this
+    /// record, so it must stay for retries and merges that span an upgrade.
+    pub(in crate::engine) outcome: KeyedWrite<'a>,
+    /// Stored before the writes. Its id depends on the user, so it also stops a changed retry that has other buckets.
+    pub(in crate::engine) claim: KeyedWrite<'a>,
+}
+
 /// Why a transaction has written nothing, unless the error says that its outcome is unknown.
 pub(crate) struct Aborted {
     /// The position of the write that caused it, if one did.
@@ -52,6 +62,9 @@ impl Aborted {
     fn final_refusal(&self) -> Option<Refusal> {
         let reason = match &self.reason {
             Err(EngineError::Store(StoreError::TooLarge { .. })) => Reason::OverLimit,
+            Err(EngineError::Store(error)) if matches!(Cause::of(error), Some(Cause::ManyRows { .. })) => {
+                Reason::OverLimit
+            }
             reason => final_reason(reason.as_ref())?,
         };
         Some(Refusal { entry: self.entry.map_or(u8::MAX, |entry| entry as u8), reason })
@@ -71,13 +84,14 @@ struct Resolved {
 }
 
 impl<'e, 'a> Transaction<'e, 'a> {
-    pub(in crate::engine) fn new(engine: &'e Engine, entries: Vec<Planned<'a>>) -> Self {
+    pub(in crate::engine) fn new(engine: &'e Engine, mut entries: Vec<Planned<'a>>) -> Self {
+        entries.iter_mut().for_each(|entry| entry.write.is_in_transaction = true);
         Self { engine, entries }
     }
 
     pub(in crate::engine) async fn run(
         mut self,
-        key: Option<KeyedWrite<'_>>,
+        key: Option<TransactionKey<'_>>,
         returns_objects: bool,
         receipt: &mut Receipt,
     ) -> Result<Option<ReadView<'e>>, Aborted> {
@@ -91,7 +105,7 @@ impl<'e, 'a> Transaction<'e, 'a> {
         let validated = self.validate();
         let mut once = match key.zip(self.entries.first()) {
             Some((key, Planned { write, .. })) => {
-                inner.reserve_key(key, write.props, write.guarantees, write.demand, receipt).await?
+                inner.reserve_key(key.outcome, write.props, write.guarantees, write.demand, receipt).await?
             }
             None => Once::Unkeyed,
         };
@@ -104,6 +118,7 @@ impl<'e, 'a> Transaction<'e, 'a> {
             Once::Refused(refusal) => return Err(self.refused_before(refusal)),
             Once::Unkeyed | Once::First { .. } => {}
         }
+        let mut claim = self.reserve_claim(key, receipt).await?;
         let mut size = validated?;
         self.prepare(&mut size, receipt).await?;
 
@@ -111,7 +126,8 @@ impl<'e, 'a> Transaction<'e, 'a> {
         let is_locked = |entry: &&Planned<'_>| entry.write.kind != Kind::Check || !fault::is_planted("unlocked_checks");
         let names: Vec<_> = self.entries.iter().filter(is_locked).map(|entry| entry.write.name).collect();
         let _permit = inner.joint_permit(&names, size.content_bytes.saturating_add(size.names_bytes), timeout).await?;
-        let committed = turn.run(pin!(self.commit(key, receipt))).await;
+        inner.use_key(&mut claim, None, receipt).await?;
+        let committed = turn.run(pin!(self.commit(key.map(|key| key.outcome), receipt))).await;
         let now = match committed {
             Ok(now) => now,
             Err(aborted) => {
@@ -124,7 +140,24 @@ impl<'e, 'a> Transaction<'e, 'a> {
         Ok(returns_objects.then(|| ReadView::at(engine, now, receipt)).transpose()?)
     }
 
-    /// Validates each write, and checks that together they are within the limits of one update.
+    /// Fails if another transaction has used the idempotency key.
+    async fn reserve_claim<'k>(
+        &self,
+        key: Option<TransactionKey<'k>>,
+        receipt: &mut Receipt,
+    ) -> Result<Once<'k>, EngineError>
+    where
+        'e: 'k,
+    {
+        let Some((key, Planned { write, .. })) = key.zip(self.entries.first()) else { return Ok(Once::Unkeyed) };
+        let mut of_claim = Receipt::default();
+        let claim =
+            self.engine.inner.reserve_key(key.claim, write.props, write.guarantees, write.demand, &mut of_claim);
+        // An earlier attempt may have stored the claim and then failed, so finding the claim is not a replay.
+        claim.await.inspect_err(|_| receipt.absorb(of_claim))
+    }
+
+    /// Validates each write, and adds up their sizes.
     fn validate(&mut self) -> Result<Size, Aborted> {
         let mut total = Size::default();
         for (at, entry) in self.entries.iter_mut().enumerate() {
@@ -133,10 +166,6 @@ impl<'e, 'a> Transaction<'e, 'a> {
             total.content_bytes += size.content_bytes;
             total.names_bytes = total.names_bytes.saturating_add(size.names_bytes);
             total.elements += size.elements;
-        }
-        let limits = self.engine.inner.options.update_limits;
-        if total.elements > limits.elements_max || total.names_bytes > limits.names_size_bytes_max {
-            return Err(Cause::LargeTransaction { elements_max: limits.elements_max }.error().into());
         }
         total.is_large =
             total.elements > LARGE_ELEMENTS_MIN || total.content_bytes.max(total.names_bytes) > LARGE_BYTES_MIN;

@@ -87,6 +87,10 @@ causes! {
     LargeTransaction { elements_max: usize } => OverLimit, None,
         "nothing was written, because the transaction is too large: all its writes together are limited to "
         elements_max " members, fields and metadata entries (update_elements_max), and by update_names_bytes_max";
+    /// A transaction would change too much stored data.
+    ManyRows { bytes_max: usize } => OverLimit, None,
+        "nothing was written, because the transaction would add, change or remove more than " bytes_max
+        " bytes of stored rows: split it, or write its large objects separately";
     /// A standby is replacing its objects one by one.
     Resyncing => Unavailable, Known,
         "this standby is recovering from a gap in the archive, so its objects are from different times: try again \

@@ -51,7 +51,7 @@ pub enum StoreError {
     #[error("the database is overloaded")]
     Overloaded,
     /// The write is too large for the store. Nothing was done.
-    #[error("a write is larger than {size_bytes_max} bytes when encoded, which is the limit for the write-ahead log")]
+    #[error("a write is larger than {size_bytes_max} bytes when encoded, which is the store's limit")]
     TooLarge {
         /// The largest write, as it is encoded in the log, in bytes.
         size_bytes_max: usize,

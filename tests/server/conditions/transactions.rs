@@ -102,6 +102,75 @@ fn the_idempotency_key_of_a_transaction_keeps_its_success_or_its_refusal() {
 }
 
 #[test]
+fn a_changed_retry_is_refused_whichever_buckets_it_names() {
+    let server = Server::start();
+    for (day, status) in [(5, 200), (6, 422), (5, 200)] {
+        let audit = json!({ "bucket": format!("audit-{day}"), "key": "k", "update": { "n_counter": 1 } });
+        let debit = json!({ "bucket": "b", "key": "ann", "update": { "n_counter": -30 } });
+        let body = json!({ "atomic": true, "writes": [audit, debit] }).to_string();
+        // The libraries use the URL of the first write's bucket.
+        for url in [BUCKET, &format!("/v1/types/maps/buckets/audit-{day}")] {
+            let sent = Client::of(&server).send("POST", &format!("{url}/write"), &["Idempotency-Key: 17"], &body);
+            assert_eq!(sent.0, status, "{sent:?}");
+        }
+    }
+    assert_eq!(Client::of(&server).get(&key("maps", "ann"))["value"]["n_counter"], -30);
+}
+
+#[test]
+fn a_transaction_fails_if_an_outdated_context_would_keep_it_from_removing() {
+    let server = Server::start();
+    let client = &mut Client::of(&server);
+    let path = &key("maps", "old");
+    let in_set = |verb: &str, member: &str| json!({ "update": { "s_set": { verb: member } } });
+    let (delete, increment) = (json!({ "delete": true }), json!({ "update": { "n_counter": 1 } }));
+    let mut credits = 0;
+    for (concurrent, removal, status) in [
+        (json!({ "update": { "new_flag": true } }), delete.clone(), 412),
+        (delete.clone(), delete.clone(), 412),
+        (increment.clone(), json!({ "remove": "n_counter" }), 412),
+        (json!({ "remove": "n_counter" }), json!({ "remove": "n_counter" }), 412),
+        (in_set("add", "x"), in_set("remove", "x"), 412),
+        (in_set("remove", "x"), in_set("remove", "x"), 412),
+        (in_set("add", "y"), json!({ "remove": "s_set" }), 412),
+        (json!({ "update": { "on_flag": true } }), json!({ "update": { "on_flag": false } }), 412),
+        (in_set("add", "y"), in_set("remove", "x"), 200),
+        (increment, json!({ "remove": "s_set", "update": { "off_flag": false } }), 200),
+        (json!({ "if_match": "*" }), delete, 200),
+    ] {
+        client.write("PUT", path, json!({ "value": { "n_counter": 50, "s_set": ["x"], "on_flag": true } }));
+        let [mut concurrent, mut removal] = [concurrent, removal];
+        removal["context"] = client.get(path)["context"].take();
+        (concurrent["key"], removal["key"]) = ("old".into(), "old".into());
+        assert_eq!(transact(&server, json!([add("new", 0), concurrent])).0, 200);
+        let before = client.text("GET", path, "");
+        let (found, body) = transact(&server, json!([add("new", 1), removal]));
+        assert_eq!(found, status, "{removal} after {concurrent}: {body}");
+        assert_eq!(client.text("GET", path, "") == before, status == 412);
+        credits += i64::from(status == 200);
+        assert_eq!(client.get(&key("maps", "new"))["value"]["n_counter"], credits);
+    }
+
+    let plain = &key("default", "plain");
+    client.write("PUT", plain, json!({ "value": "50" }));
+    let context = client.get(plain)["context"].take();
+    client.write("PUT", plain, json!({ "value": "70" }));
+    let delete = json!({ "bucket_type": "default", "key": "plain", "delete": true, "context": context });
+    assert_eq!(transact(&server, json!([add("new", 50), delete])).0, 412);
+}
+
+#[test]
+fn the_limit_on_changed_rows_names_the_transaction() {
+    let server = Server::start_with(&[("OMBAK_SLOW_REQUEST_MS", "0")]);
+    // The row of each index entry repeats the object's key.
+    let indexes: Json = (0..66_000).map(|term| json!(["n_int", term])).collect();
+    let put = |key| json!({ "bucket_type": "default", "key": format!("{key:0230}"), "value": "", "indexes": indexes });
+    let (status, problem) = transact(&server, (0..3).map(put).collect());
+    assert_eq!(status, 413, "{problem}");
+    assert!(problem["detail"].as_str().unwrap().contains("the transaction would add, change or remove"), "{problem}");
+}
+
+#[test]
 fn a_feed_has_a_token_between_any_two_keys_of_a_transaction() {
     let dir = tempfile::tempdir().unwrap();
     let mut server = Server::start_on(&dir.path().join("data"), &[]);

@@ -35,6 +35,7 @@ impl From<Unmet> for Refusal {
             | Unmet::Matches(_)
             | Unmet::Condition(_)
             | Unmet::DottedName(_)
+            | Unmet::ForeignContext
             | Unmet::EditedExpiry
             | Unmet::OtherTtl => Self::Precondition,
             Unmet::Stale => Self::Stale,

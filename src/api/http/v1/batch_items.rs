@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use bytes::Bytes;
 
 use super::call::{Shared, require, text};
-use super::endpoints::Need;
+use super::endpoints::{Need, READ};
 use super::headers;
 use super::parameters::LIMIT_MAX;
 use super::writes::Write;
@@ -114,7 +114,7 @@ pub(super) struct Item<'a> {
     pub(super) body: String,
     has_value: bool,
     /// Whether it has a condition, and neither a value nor an operation.
-    pub(super) has_only_conditions: bool,
+    has_only_conditions: bool,
     pub(super) json: Raw<'a>,
 }
 
@@ -162,6 +162,9 @@ impl<'a> Item<'a> {
 
     /// The kind of write, if the client may make it.
     pub(super) fn write(&self, shared: &Shared, access: &Access, name: &ObjectName) -> Result<Write, Problem> {
+        if self.has_only_conditions {
+            return require(access, READ, name).and_then(|()| Write::check(name));
+        }
         let [_, _, _, delete, ..] = self.own;
         require(access, Need::OnBucket(if delete.is_some() { Permission::DELETE } else { Permission::PUT }), name)?;
         match delete.map(Raw::text) {

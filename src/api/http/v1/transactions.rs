@@ -6,11 +6,11 @@ use super::batch_items::Item;
 use super::batch_results::{Returned, push_object, push_result};
 use super::call::{Call, require};
 use super::endpoints::READ;
-use super::writes::{Write, lacks_context, refusal};
+use super::writes::{lacks_context, refusal};
 use crate::api::http::problem::{Code, Problem};
 use crate::api::http::response::{self, Response};
 use crate::domain::key::ObjectName;
-use crate::engine::{Aborted, Guarantees, TRANSACTION_OBJECTS_MAX, WriteRequest, text_elements};
+use crate::engine::{Aborted, Guarantees, TRANSACTION_OBJECTS_MAX, TransactionWrites, WriteRequest, text_elements};
 
 pub(super) async fn write(call: Call<'_, '_>, items: &[Item<'_>], body: &[u8]) -> Result<Response, Problem> {
     call.engine.check_transactions()?;
@@ -20,25 +20,17 @@ pub(super) async fn write(call: Call<'_, '_>, items: &[Item<'_>], body: &[u8]) -
     }
     let turn = call.engine.turn_to_decode(text_elements(body)).await?;
     let names: Vec<_> = items.iter().map(|item| item.target.name(&call.name.bucket)).collect();
-    let mut writes = Vec::with_capacity(items.len());
+    let (mut writes, mut lack_contexts) = (TransactionWrites::default(), Vec::new());
     for (at, (item, name)) in items.iter().zip(&names).enumerate() {
         let request = parse(&call, item, name, &names[..at]).map_err(|problem| problem.in_entry(at))?;
-        writes.push((name.clone(), request));
+        lack_contexts.push(lacks_context(&request));
+        writes.push(call.engine, name.clone(), request).map_err(|aborted| problem(aborted, &lack_contexts))?;
     }
-    let lack_contexts: Vec<_> = writes.iter().map(|(_, request)| lacks_context(request)).collect();
 
-    let Call { api, engine, parameters, guarantees, receipt, .. } = call;
-    let view = engine.transact(writes, guarantees.idempotency_key.as_ref(), parameters.returns_body, receipt).await;
-    let view = view.map_err(|Aborted { entry, reason }| {
-        let problem = match reason {
-            Ok(unmet) => refusal(unmet, entry.is_some_and(|at| lack_contexts[at])),
-            Err(error) => error.into(),
-        };
-        if problem.code() == Code::KEY_REUSED {
-            return Problem::new(Code::KEY_REUSED, "this idempotency key was used for another transaction");
-        }
-        entry.into_iter().fold(problem, Problem::in_entry)
-    })?;
+    let Call { api, engine, parameters, guarantees, access, receipt, .. } = call;
+    let key = guarantees.idempotency_key.as_ref();
+    let view = engine.transact(writes, key, access.user(), parameters.returns_body, receipt).await;
+    let view = view.map_err(|aborted| problem(aborted, &lack_contexts))?;
     drop(turn);
 
     let mut json = b"{\"results\":[".to_vec();
@@ -50,6 +42,17 @@ pub(super) async fn write(call: Call<'_, '_>, items: &[Item<'_>], body: &[u8]) -
     }
     json.extend(b"]}\n");
     Ok(response::json(StatusCode::OK, json))
+}
+
+fn problem(Aborted { entry, reason }: Aborted, lack_contexts: &[bool]) -> Problem {
+    let problem = match reason {
+        Ok(unmet) => refusal(unmet, entry.is_some_and(|at| lack_contexts[at])),
+        Err(error) => error.into(),
+    };
+    if problem.code() == Code::KEY_REUSED {
+        return Problem::new(Code::KEY_REUSED, "this idempotency key was used for another transaction");
+    }
+    entry.into_iter().fold(problem, Problem::in_entry)
 }
 
 fn parse(
@@ -66,10 +69,10 @@ fn parse(
         let detail = "a transaction has one idempotency key: send it in the Idempotency-Key header";
         return Err(Problem::new(Code::INVALID, detail));
     }
-    if parameters.returns_body || item.has_only_conditions {
+    if parameters.returns_body {
         require(access, READ, name)?;
     }
-    let write = if item.has_only_conditions { Write::check(name)? } else { item.write(&api.shared, access, name)? };
+    let write = item.write(&api.shared, access, name)?;
     let guarantees = Guarantees { returns_object: false, ..item.guarantees(guarantees)? };
     write.parse(&api.shared, access, name, item.body.as_bytes(), guarantees)
 }

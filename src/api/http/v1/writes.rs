@@ -138,8 +138,8 @@ impl Write {
         if !conditions.is_empty() {
             require(access, READ, name)?;
         }
-        let guarantees =
-            UpdateGuarantees { write: guarantees, conditions, replaces_value, expires_at, checks_dotted_names: true };
+        let write = Guarantees { refuses_mistakes: true, ..guarantees };
+        let guarantees = UpdateGuarantees { write, conditions, replaces_value, expires_at };
         Ok(WriteRequest { action, guarantees })
     }
 }

@@ -90,6 +90,114 @@ fn the_removal_of_a_dotted_field_can_be_repeated() {
     assert_eq!(client.get(path)["value"], json!({ "site_map": { "site_map": {} } }));
 }
 
+/// Checks that a write to `k` is refused alone, in a batch and in a transaction.
+#[track_caller]
+fn expect_invalid(client: &mut Client, method: &str, bucket_type: &str, query: &str, mut body: Json) {
+    let path = key(bucket_type, "k");
+    assert_eq!(client.refused(method, &format!("{path}{query}"), &body), "422 invalid", "{body}");
+    body["key"] = "k".into();
+    if method == "DELETE" {
+        body["delete"] = true.into();
+    }
+    for is_atomic in [false, true] {
+        let batch = json!({ "atomic": is_atomic, "writes": [body] }).to_string();
+        let (_, result) = client.text("POST", &format!("/v1/types/{bucket_type}/buckets/b/write{query}"), &batch);
+        assert!(result.contains(r#""code":"invalid""#), "{batch}: {result}");
+    }
+}
+
+#[test]
+fn a_removal_with_a_dotted_name_is_refused_if_the_nested_field_exists() {
+    let (server, path) = (Server::start(), &key("maps", "k"));
+    let client = &mut Client::of(&server);
+    let card = json!({ "number_register": "4", "tags_set": ["x"], "owner_map": { "name_register": "Ann" } });
+    client.write("PUT", path, json!({ "value": { "card_map": card } }));
+    let before = client.get(path);
+    for mut removal in [
+        json!({ "remove": "card_map.number_register" }),
+        json!({ "remove": "card_map.owner_map" }),
+        json!({ "remove": "card_map.owner_map.name_register" }),
+        json!({ "update": { "card_map": { "remove": "owner_map.name_register" } } }),
+        json!({ "update": { "card_map.tags_set": { "remove": "x" } } }),
+    ] {
+        expect_invalid(client, "POST", "maps", "?ignore_absent=true", removal.clone());
+        removal["context"] = before["context"].clone();
+        let error = text(&server.ombak(&["update", "maps/b", "k", &removal.to_string()]).stderr);
+        assert!(error.contains("nest the operation"), "{removal}: {error}");
+        expect_invalid(client, "POST", "maps", "", removal);
+    }
+    assert_eq!(client.get(path), before);
+}
+
+#[test]
+fn the_context_of_another_object_is_refused_where_it_would_remove_nothing() {
+    let server = Server::start();
+    let client = &mut Client::of(&server);
+    let map = json!({ "value": { "s_set": ["x"], "on_flag": true, "off_flag": false } });
+    for name in ["k", "other"] {
+        client.write("PUT", &key("maps", name), map.clone());
+        client.write("POST", &key("sets", name), json!({ "add": "x" }));
+        client.write("POST", &key("counters", name), json!(1));
+        client.write("PUT", &key("default", name), json!({ "value": "v" }));
+    }
+    for (method, bucket_type, mut body) in [
+        ("POST", "maps", json!({ "remove": "s_set" })),
+        ("POST", "maps", json!({ "update": { "s_set": { "remove": "x" }, "n_counter": 1 } })),
+        ("POST", "maps", json!({ "update": { "on_flag": false } })),
+        ("POST", "sets", json!({ "remove": "x" })),
+        ("PUT", "default", json!({ "value": "new" })),
+        ("DELETE", "maps", json!({})),
+        ("DELETE", "counters", json!({})),
+        ("DELETE", "default", json!({})),
+    ] {
+        let before = client.get(&key(bucket_type, "k"));
+        body["context"] = client.get(&key(bucket_type, "other"))["context"].take();
+        let bucket = format!("{bucket_type}/b");
+        let output = match method {
+            "POST" => Some(server.ombak(&["update", &bucket, "k", &body.to_string()])),
+            "DELETE" => Some(server.ombak(&["del", &bucket, "k", "--vclock", body["context"].as_str().unwrap()])),
+            _ => None,
+        };
+        assert!(output.is_none_or(|it| text(&it.stderr).contains("not from a read of this object")), "{body}");
+        expect_invalid(client, method, bucket_type, "", body);
+        assert_eq!(client.get(&key(bucket_type, "k")), before);
+    }
+    let other = client.get(&key("maps", "other"));
+    client.write("POST", &key("maps", "k"), json!({ "update": { "n_counter": 1 }, "context": other["context"] }));
+    client.write("PUT", &key("maps", "copy"), other);
+}
+
+#[test]
+fn a_batch_entry_with_only_conditions_writes_nothing() {
+    let server = Server::start();
+    let client = &mut Client::of(&server);
+    let guard = |key: &str| json!({ "key": key, "require": [{ "field": "n_counter", "at_most": 0 }] });
+    let add = json!({ "key": "k", "update": { "n_counter": 1 } });
+    let batch = json!({ "stop_on_failure": true, "writes": [guard("absent"), add, guard("k"), add] }).to_string();
+    for _ in 0..2 {
+        let (_, results, _) = client.send("POST", "/v1/types/maps/buckets/b/write", &["Idempotency-Key: 1"], &batch);
+        let results: Json = serde_json::from_str(&results).unwrap();
+        assert_eq!([0, 1, 2, 3].map(|at| results["results"][at]["status"].clone()), [204, 204, 412, 424]);
+    }
+    assert_eq!(client.refused("GET", &key("maps", "absent"), ""), "404 not_found");
+}
+
+#[test]
+fn a_sum_is_compared_exactly_however_many_digits_it_has() {
+    let (server, path) = (Server::start(), &key("maps", "k"));
+    let client = &mut Client::of(&server);
+    for (register, counter, comparison, bound, status) in [
+        ("5.551115123125783e-17", 2_000_000, "sum_at_least", json!(1), 204),
+        ("5.551115123125783e-17", 2_000_000, "sum_at_most", json!(2_000_000), 412),
+        ("5", 3, "sum_at_most", json!(1e300), 204),
+        ("5", 3, "sum_at_least", json!(1e300), 412),
+    ] {
+        client.write("PUT", path, json!({ "value": { "n_register": register, "n_counter": counter } }));
+        let body = json!({ "require": [{ "field": "n_register", comparison: bound }], "update": {} });
+        assert_eq!(client.text("POST", path, &body.to_string()).0, status, "{register}: {body}");
+    }
+}
+
 #[test]
 fn increments_accept_whole_numbers_with_a_decimal_point() {
     let (server, path) = (Server::start(), &key("maps", "k"));
