@@ -49,12 +49,12 @@ impl Items {
         // 200, and its errors are in the body: some clients wait for ever if the status is another.
         let first = self.next(receipt).await;
         let opening = format!("{{\"{member}\":[");
-        let (first, prefix) = match (&format, props) {
-            (Format::Whole, Some(props)) => (Ok(first?), format!("{{\"props\":{props},\"{member}\":[")),
-            (Format::Whole, None) => (Ok(first?), opening.clone()),
-            (_, props) => (first, props.map(|props| format!("{{\"props\":{props}}}")).unwrap_or_default()),
+        let (first, prefix, props) = match (&format, props) {
+            (Format::Whole, Some(props)) => (Ok(first?), format!("{{\"props\":{props},\"{member}\":["), None),
+            (Format::Whole, None) => (Ok(first?), opening.clone(), None),
+            (_, props) => (first, String::new(), props.map(|props| format!("{{\"props\":{props}}}"))),
         };
-        let pages = Pages { items: self, format: Some(format), opening, first: Some((prefix, first)) };
+        let pages = Pages { items: self, format: Some(format), opening, props, first: Some((prefix, first)) };
         Ok(response::with_body(StatusCode::OK, JSON, Body::of(pages)))
     }
 
@@ -106,12 +106,17 @@ struct Pages {
     format: Option<Format>,
     /// The text before the items of a page in a stream.
     opening: String,
-    /// The text before the first page, and this page.
+    /// The first object of a stream. Each object needs its own chunk, because some clients parse chunk by chunk.
+    props: Option<String>,
+    /// The text before the first page of a single object, and the first page.
     first: Option<(String, Page)>,
 }
 
 impl Source for Pages {
     async fn next(&mut self, failure: &mut Option<String>) -> io::Result<Option<Bytes>> {
+        if let Some(props) = self.props.take() {
+            return Ok(Some(props.into()));
+        }
         let Some(mut format) = self.format.take() else { return Ok(None) };
         let mut receipt = Receipt::default();
         let (prefix, page) = match self.first.take() {
@@ -130,13 +135,13 @@ impl Source for Pages {
                 self.items.continuation().map_or(prefix + "]}", |last| format!("],{last}}}")).into()
             }
             (Format::Parts(_), Ok(None)) => {
-                self.items.continuation().map_or(prefix, |last| format!("{{{last}}}")).into()
+                self.items.continuation().map(|last| format!("{{{last}}}")).unwrap_or_default().into()
             }
-            (_, Ok(page)) => [prefix.as_bytes(), self.opening.as_bytes(), &page.unwrap_or_default(), b"]}"].concat(),
+            (_, Ok(page)) => [self.opening.as_bytes(), &page.unwrap_or_default(), b"]}"].concat(),
             (_, Err(error)) => {
                 let reason = failure.insert(error.to_string().trim_end().to_owned());
                 let told = if let Refusal::Engine(error) = &error { stream_error(error) } else { reason.clone() };
-                [prefix.into(), json::error(told)].concat()
+                json::error(told)
             }
         };
         if let (Format::Parts(parts), false) = (&mut format, json.is_empty()) {
