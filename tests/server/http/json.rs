@@ -2,6 +2,7 @@
 
 use ombak::message::Request;
 use ombak::message::generated::{DtOp, SetOp};
+use serde_json::{Value, json};
 
 use crate::http::{TEXT, ask, expect_status};
 use crate::requests::{put, update};
@@ -64,4 +65,66 @@ fn each_way_to_list_keys_has_its_own_switch() {
         assert_eq!(list(off), (403, format!("Operation '{{riak_kv,{key}}}' is not enabled")));
         assert_eq!(list(on).0, 200);
     }
+}
+
+/// Decodes a chunked answer without joining its chunks.
+fn chunks_of(answer: &str) -> Vec<&str> {
+    let mut rest = answer.split_once("\r\n\r\n").unwrap().1;
+    let next = || {
+        let (size, after) = rest.split_once("\r\n").unwrap();
+        let (chunk, after) = after.split_at(usize::from_str_radix(size, 16).unwrap());
+        rest = &after[2..];
+        Some(chunk).filter(|chunk| !chunk.is_empty())
+    };
+    std::iter::from_fn(next).collect()
+}
+
+#[test]
+fn each_chunk_of_a_stream_is_one_object_or_one_part() {
+    const KEYS: usize = 2500;
+    let server = Server::start();
+    for first in (0..KEYS).step_by(100) {
+        let writes = Vec::from_iter((first..first + 100).map(|key| json!({ "key": key.to_string(), "value": "v" })));
+        let body = json!({ "writes": writes }).to_string();
+        expect_status(200, &ask(&server, "POST /v1/types/default/buckets/b/write", &[JSON], &body));
+    }
+    let parse = |text: &str| serde_json::from_str::<Value>(text).unwrap_or_else(|error| panic!("{error}: {text}"));
+    let count = |objects: &[Value], member| objects.iter().filter_map(|it| it[member].as_array()).flatten().count();
+    for (path, member, expected, has_props) in [
+        ("/riak/b?keys=stream", "keys", KEYS, true),
+        ("/riak/empty?keys=stream", "keys", 0, true),
+        ("/riak/b?keys=stream&props=false", "keys", KEYS, false),
+        ("/buckets/b/keys?keys=stream", "keys", KEYS, false),
+        ("/riak?buckets=stream", "buckets", 1, false),
+    ] {
+        let answer = ask(&server, &format!("GET {path}"), &[], "");
+        let objects = Vec::from_iter(chunks_of(&answer).into_iter().map(parse));
+        assert_eq!((count(&objects, member), objects[0]["props"].is_object()), (expected, has_props), "{path}");
+        assert_eq!(objects.last(), Some(&json!({ member: [] })), "{path}");
+    }
+    for (request, body, member) in [
+        ("GET /buckets/b/index/$bucket/_?stream=true", "", "keys"),
+        ("POST /mapred?chunked=true", r#"{"inputs":"b","query":[]}"#, "data"),
+    ] {
+        let answer = ask(&server, request, &[JSON], body);
+        let mut chunks = chunks_of(&answer);
+        assert!(chunks.pop().unwrap().ends_with("--\r\n"), "{request}");
+        let objects = Vec::from_iter(chunks.iter().map(|part| parse(part.split_once("\r\n\r\n").unwrap().1)));
+        assert_eq!(count(&objects, member), KEYS, "{request}");
+    }
+}
+
+#[test]
+fn anti_entropy_folds_are_refused_and_change_nothing() {
+    let server = Server::start();
+    expect_status(204, &ask(&server, "PUT /buckets/orders/keys/k", &[TEXT], "v"));
+    // The filter is `{"change_method":"local"}`.
+    let erase = "/erase/buckets/orders?filter=eyJjaGFuZ2VfbWV0aG9kIjoibG9jYWwifQ==";
+    for path in ["/objectstats/buckets/orders", "/aaebucketlist", "/rangetrees/buckets/orders/keysclocks", erase] {
+        let answer = ask(&server, &format!("GET {path}"), &[], "");
+        expect_status(501, &answer);
+        assert!(answer.contains("does not support anti-entropy folds"), "{answer}");
+    }
+    expect_status(501, &ask(&server, "POST /queuename/q", &[JSON], r#"{"keys-clocks":[]}"#));
+    expect_status(200, &ask(&server, "GET /buckets/orders/keys/k", &[], ""));
 }

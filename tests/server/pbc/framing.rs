@@ -40,7 +40,8 @@ fn golden_bytes() {
 fn a_code_that_nobody_serves_costs_only_its_request() {
     let server = Server::start();
     let mut connection = server.connect();
-    for code in [0, 35, 42, 61, 70, 90, 104, 128, 200, 253] {
+    let anti_entropy_folds = (210..=219).chain([223, 230, 231]);
+    for code in [0, 35, 42, 61, 70, 90, 104, 128, 200, 253].into_iter().chain(anti_entropy_folds) {
         // The server does not decode the payload of an unknown code.
         let refused = error_frame(&format!("Unknown message code: {code}"));
         assert_eq!(connection.call(code, b"\xff\xff"), refused);

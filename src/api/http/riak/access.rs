@@ -3,7 +3,7 @@
 use hyper::Method;
 
 use super::error::Refusal;
-use super::fold::{Fold, Told};
+use super::fold::Fold;
 use super::route::{Route, SearchRoute};
 use crate::api::http::login::{NoLogin, log_in};
 use crate::api::http::request::Head;
@@ -44,8 +44,8 @@ fn need<'a>(route: &'a Route, method: &Method) -> Need<'a> {
         Route::Readyz { is_verbose: true, .. } | Route::Metrics => Need::Login,
         // Riak needs no login here, nor for the membership.
         Route::Queue => Need::Permission(Permission::LIST_KEYS, Place::Any),
-        Route::Fold(Fold { told, bucket, .. }) => {
-            let permission = if *told == Told::Removed { Permission::DELETE } else { Permission::LIST_KEYS };
+        Route::Fold(Fold { deletes, bucket }) => {
+            let permission = if *deletes { Permission::DELETE } else { Permission::LIST_KEYS };
             bucket.as_ref().map_or(Need::Permission(permission, Place::Any), |bucket| on(permission, bucket))
         }
         Route::Buckets(bucket_type) => Need::Permission(Permission::LIST_BUCKETS, Place::Type(bucket_type)),

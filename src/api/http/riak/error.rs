@@ -39,6 +39,8 @@ pub(in crate::api::http) enum Refusal {
     NoResource,
     #[error("Unknown HTTP method.\n")]
     UnknownMethod,
+    #[error("Ombak does not support {0}, so this request has done nothing.\n")]
+    Unsupported(&'static str),
     #[error("This method is not allowed for this path.\n")]
     Method(&'static [Method]),
     /// The request is malformed. The text has the reason.
@@ -230,7 +232,7 @@ fn status(refusal: &Refusal) -> StatusCode {
         Refusal::NoLogin => StatusCode::UNAUTHORIZED,
         Refusal::Moved(_) => StatusCode::MOVED_PERMANENTLY,
         Refusal::NoResource | Refusal::NotFound(_) | Refusal::NoValue(_) | Refusal::Missing(_) => StatusCode::NOT_FOUND,
-        Refusal::UnknownMethod => StatusCode::NOT_IMPLEMENTED,
+        Refusal::UnknownMethod | Refusal::Unsupported(_) => StatusCode::NOT_IMPLEMENTED,
         Refusal::Method(_) => StatusCode::METHOD_NOT_ALLOWED,
         Refusal::Malformed(_) | Refusal::Quorum { .. } => StatusCode::BAD_REQUEST,
         Refusal::Http(error) => error.status(),

@@ -3,7 +3,6 @@
 mod content;
 mod counter;
 mod datatype;
-mod fold;
 mod health;
 mod index;
 mod link;
@@ -55,6 +54,9 @@ pub(super) async fn dispatch(route: Route, ask: &mut Ask<'_>) -> Result<Response
         Route::Search(route) => Box::pin(search::dispatch(route, ask)).await,
         Route::Membership => decide(replication::Membership, ask).await,
         Route::Queue => decide(replication::Queue, ask).await,
-        Route::Fold(fold) => decide(fold::Empty(fold), ask).await,
+        Route::Fold(_) => {
+            ask.let_in().await?;
+            Err(Refusal::Unsupported("anti-entropy folds"))
+        }
     }
 }

@@ -29,7 +29,7 @@ impl Resource for Membership {
     }
 }
 
-/// A queue of changes for another cluster. It is always empty.
+/// A queue of changes for another cluster. It is always empty, like a queue that Riak does not have.
 pub(super) struct Queue;
 
 impl Resource for Queue {
@@ -39,7 +39,10 @@ impl Resource for Queue {
         Offer::plain(BINARY)
     }
 
-    async fn answer(self, _ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
+    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
+        if ask.head.method == Method::POST {
+            return Err(Refusal::Unsupported("adding keys to a replication queue"));
+        }
         // This byte means that the queue is empty.
         Ok(response::with_body(StatusCode::OK, BINARY, bytes::Bytes::from_static(&[0])))
     }
