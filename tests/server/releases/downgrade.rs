@@ -9,7 +9,7 @@ use serde_json::{Value as Json, json};
 
 use crate::archives::{State, make, stop, wait_until_shipped};
 use crate::dumps::{backup, embedded, restore, succeeded};
-use crate::support::{Server, serve, skip, text, unconfigured, wait_until};
+use crate::support::{Server, serve, skip, unconfigured, wait_until};
 use crate::v1::Client;
 
 const MAPS: &str = "/v1/types/maps/buckets";
@@ -79,16 +79,14 @@ fn the_previous_release_restores_a_dump_and_can_be_upgraded_again() {
     let feed = Client::of(&server).get(&format!("{MAPS}/accounts/changes?since=now"));
     let new_dir = server.data_dir.clone();
     stop(server);
-    assert!(previous.start(&new_dir).err().unwrap().contains("format"));
 
     let dir = root.path().join("old");
     succeeded(restore(previous.instead_of(&embedded(&dir)), &backup(embedded(&new_dir), &[]), &[]));
     let old = previous.start(&dir).unwrap();
     assert_eq!(State::of(&old), State::after(WRITES));
     assert_eq!(post(&old, "accounts/keys/ann", "deposit", &deposit), 204);
-    assert_eq!(post(&old, "accounts/keys/ann", "withdrawal", &withdrawal), 422);
-    assert_eq!(post(&old, "accounts/keys/ann?final=true", "other", &deposit), 400);
-    assert_eq!(post(&old, "accounts/write", "transfer", &transfer()), 422);
+    assert_eq!(post(&old, "accounts/keys/ann?final=true", "withdrawal", &withdrawal), 412);
+    assert_eq!(post(&old, "accounts/write", "transfer", &transfer()), 200);
     assert_eq!(maps(&old), expected);
     let changes = format!("{MAPS}/accounts/changes?since={}", feed["next"].as_str().unwrap());
     assert_eq!(Client::of(&old).text("GET", &changes, "").0, 410);
@@ -113,24 +111,19 @@ fn the_previous_release_restores_a_dump_and_can_be_upgraded_again() {
 }
 
 #[test]
-fn the_previous_release_restores_an_archive_unless_it_must_apply_a_transaction() {
+fn the_previous_release_restores_an_archive() {
     let Some(previous) = PreviousRelease::find() else { return };
     let root = tempfile::tempdir().unwrap();
     let url = format!("file://{}", root.path().join("archive").display());
-    let restore_into = |name: &str| {
-        let mut command = previous.instead_of(&embedded(&root.path().join(name)));
-        command.args(["restore", "--from-archive", &url]).output().unwrap()
-    };
     let server = Server::start_on(&root.path().join("new"), &[("OMBAK_ARCHIVE_URL", &url)]);
     wait_until("there is a base backup", || !server.logged("a new base backup").is_empty());
     make(&server, 0..WRITES);
-    wait_until_shipped(&server);
-    succeeded(restore_into("whole"));
-    assert_eq!(State::of(&previous.start(&root.path().join("whole")).unwrap()), State::after(WRITES));
-
     assert_eq!(post(&server, "accounts/write", "transfer", &transfer()), 200);
-    stop(server);
-    let refused = restore_into("partial");
-    assert!(!refused.status.success() && text(&refused.stderr).contains("a later release"), "{refused:?}");
-    assert!(previous.start(&root.path().join("partial")).is_err());
+    wait_until_shipped(&server);
+    let dir = root.path().join("old");
+    succeeded(previous.instead_of(&embedded(&dir)).args(["restore", "--from-archive", &url]).output().unwrap());
+    let old = previous.start(&dir).unwrap();
+    assert_eq!(State::of(&old), State::after(WRITES));
+    assert_eq!(post(&old, "accounts/write", "transfer", &transfer()), 200);
+    assert_eq!(Client::of(&old).get(&format!("{MAPS}/accounts/keys/bob"))["value"]["n_counter"], 30);
 }
