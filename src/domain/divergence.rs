@@ -8,7 +8,7 @@ use super::content::Content;
 use super::datatype::DataType;
 use super::delta::Delta;
 use super::dot::{ActorId, Dot, Time};
-use super::expiry::Expiry;
+use super::expiry::{Expiry, last_update};
 use super::floor::{Floor, FloorTarget};
 use super::object;
 use super::props::BucketProps;
@@ -30,8 +30,14 @@ pub(crate) struct Divergence {
     replaces_value: bool,
     /// Whether the object exists after the last stranded write.
     survives: bool,
-    /// The deadline of the map after the last stranded write, if a stranded write has assigned it.
+    /// The last deadline that a stranded write has assigned to the map.
     deadline: Option<Time>,
+    /// Whether a stranded write may have removed the map's last deadline.
+    may_lack_deadline: bool,
+    /// The [age](age_at_expiry) at which the data type first expired on the primary.
+    age_at_expiry: Option<Time>,
+    /// Whether the primary may have changed the map's deadline before that expiry.
+    is_deadline_moved: bool,
 }
 
 /// The settings of a bucket that affect a merge.
@@ -157,12 +163,20 @@ impl Divergence {
             self.survives = is_update(delta);
         }
         if !rules.expiry.only_renews(delta, Duration::ZERO) {
-            self.deadline = rules.expiry.assigned_deadline(delta).map(time_of);
+            let assigned = rules.expiry.assigned_deadline(delta).map(time_of);
+            self.deadline = assigned.or(self.deadline);
+            self.may_lack_deadline = assigned.is_none();
         }
     }
 
     pub(crate) fn add_concurrent(&mut self, delta: &Delta) {
         self.primary.add(delta);
+    }
+
+    /// Notes what a concurrent write reveals about the lifetime that the data type had at the branch point.
+    pub(crate) fn note_lifetime(&mut self, delta: &Delta, rules: &MergeRules) {
+        self.age_at_expiry = self.age_at_expiry.or_else(|| age_at_expiry(delta));
+        self.is_deadline_moved |= self.age_at_expiry.is_none() && !rules.expiry.only_renews(delta, Duration::ZERO);
     }
 
     /// Adds a write of the primary that repeats a stranded write.
@@ -202,8 +216,7 @@ impl Divergence {
     /// Why a stranded write must not be merged, if so. `now` counts from 1970.
     pub(crate) fn exclusion(&self, delta: &Delta, rules: &MergeRules, now: Duration) -> Option<Unmergeable> {
         let Some(value) = plain_value(delta).filter(|_| !rules.keeps_siblings) else {
-            let has_ended = self.stranded.has_updated && self.stranded_end(rules).is_some_and(|end| end < now);
-            let is_obsolete = has_ended && self.primaries(rules).any(|primary| primary.has_expired);
+            let is_obsolete = self.stranded.has_updated && self.has_ended_on_both(rules, now);
             return if is_obsolete { Some(Unmergeable::ExpiredOnBoth) } else { self.conflict(rules) };
         };
         // While the primary has its later value or tombstone, the store chooses the winner.
@@ -242,12 +255,27 @@ impl Divergence {
         [self.primary].into_iter().chain(self.stored.map(|stored| stored.worst_case(rules)))
     }
 
-    /// When the stranded version of a data type expires, if that is known.
-    fn stranded_end(&self, rules: &MergeRules) -> Option<Duration> {
-        match rules.expiry.has_deadlines() {
-            true => self.deadline.map(|deadline| Duration::from_micros(deadline.0)),
-            false => rules.expiry.by_ttl(Duration::from_micros(self.stranded.written.0)).end,
+    /// Whether one server's version of a data type has expired, and the other has expired or was deleted.
+    fn has_ended_on_both(&self, rules: &MergeRules, now: Duration) -> bool {
+        // Without deadlines, an update merges exactly with a delete.
+        let is_deleted = rules.expiry.has_deadlines() && self.primary.has_deleted;
+        let is_gone = is_deleted || self.primaries(rules).any(|primary| primary.has_expired);
+        (is_gone && self.has_stranded_expired(rules, now)) || (!self.survives && self.age_at_expiry.is_some())
+    }
+
+    fn has_stranded_expired(&self, rules: &MergeRules, now: Duration) -> bool {
+        let is_past_ttl = !rules.expiry.by_ttl(Duration::from_micros(self.stranded.written.0)).is_alive(now);
+        if !rules.expiry.has_deadlines() {
+            return is_past_ttl;
         }
+        let is_past_deadline = match self.deadline {
+            Some(deadline) => deadline < time_of(now),
+            None if self.is_deadline_moved => false,
+            // Both versions have the same deadline, or none. Only a deadline makes a map expire before its TTL.
+            None => (self.age_at_expiry)
+                .is_some_and(|age| is_past_ttl || rules.expiry.ttl.is_none_or(|ttl| age < time_of(ttl))),
+        };
+        is_past_deadline && (is_past_ttl || !self.may_lack_deadline)
     }
 
     fn conflict(&self, rules: &MergeRules) -> Option<Unmergeable> {
@@ -292,6 +320,16 @@ pub(crate) fn mark_replacement(delta: &mut Delta) {
 /// The root never has a register, so a floor there removes nothing, and earlier releases can apply it.
 fn replacement_mark() -> FloorTarget {
     FloorTarget::Element(CellKey { path: Path::root(), element: Element::Register })
+}
+
+/// How long after its last update the delta removes an expired data type. An expiry that an earlier merge has brought
+/// from another server does not count.
+fn age_at_expiry(delta: &Delta) -> Option<Time> {
+    let mark = delta.floors.last().filter(|_| delta.is_marked_as_expiry())?;
+    mark.context.time_of(delta.dot.actor)?;
+    let removal = delta.floors.iter().find(|floor| floor.target == FloorTarget::Subtree(Path::root()))?;
+    let updated = last_update(removal.context.entries().iter().map(|&(actor, time)| Dot { actor, time }))?;
+    Some(Time(delta.dot.time.0.saturating_sub(updated.0)))
 }
 
 fn is_update(delta: &Delta) -> bool {

@@ -93,6 +93,12 @@ pub(crate) enum Unmergeable {
     Overwritten,
     #[error("the object has expired")]
     ExpiredOnBoth,
+    /// Unlike the other reasons in the ledger, this one is not final.
+    #[error(
+        "it is part of a transaction that needs a missing bucket type, or follows one: create and activate that type, \
+        and merge again"
+    )]
+    Postponed,
 }
 
 impl Unmergeable {

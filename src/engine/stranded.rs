@@ -60,7 +60,8 @@ impl Engine {
         let bucket_type = &recorded.as_ref().unwrap_or(name).bucket.bucket_type;
         let progress = Topic::MergedUntil { history: write.history, bucket_type };
         let skipped = Topic::Skipped { history: write.history, position: write.position };
-        if let Some(outcome) = self.earlier_outcome(bucket_type, write).await? {
+        let earlier = self.earlier_merge(bucket_type, write).await?;
+        if let Some(outcome) = earlier.final_outcome() {
             return Ok(outcome);
         }
         let lead = Duration::from_micros(write.delta.dot.time.0).saturating_sub(self.inner.clock.wall());
@@ -76,31 +77,30 @@ impl Engine {
             outcome => outcome?,
         };
         if !is_dry_run {
-            if let Outcome::Skipped(reason) = outcome
-                && (reason.is_reported() || write.may_reset_counters())
-            {
-                self.write_ledger_entry(skipped, Some(serde_json::json!(reason).to_string().into()), receipt).await?;
+            let reason = match outcome {
+                Outcome::Skipped(reason) if reason.is_reported() || write.may_reset_counters() => Some(reason),
+                _ => None,
+            };
+            if reason != earlier.reason {
+                let value = reason.map(|reason| serde_json::json!(reason).to_string().into());
+                self.write_ledger_entry(skipped, value, receipt).await?;
             }
-            self.save_progress(progress, write.position, receipt).await?;
+            if !earlier.has_passed {
+                self.save_progress(progress, write.position, receipt).await?;
+            }
         }
         Ok(outcome)
     }
 
-    /// The outcome of a write that an earlier merge has passed.
-    async fn earlier_outcome(
-        &self,
-        bucket_type: &Bytes,
-        write: &StrandedWrite,
-    ) -> Result<Option<Outcome>, EngineError> {
+    async fn earlier_merge(&self, bucket_type: &Bytes, write: &StrandedWrite) -> Result<EarlierMerge, EngineError> {
         let StrandedWrite { history, position, .. } = *write;
-        if position > self.merged_until(Topic::MergedUntil { history, bucket_type }).await? {
-            return Ok(None);
-        }
-        let Some((_, reason)) = self.ledger_entry(Topic::Skipped { history, position }).await? else {
-            return Ok(Some(Outcome::Present));
-        };
-        let unknown = |_| EngineError::LaterRelease { what: "merge records" };
-        Ok(Some(Outcome::Skipped(serde_json::from_slice(&reason).map_err(unknown)?)))
+        let has_passed = position <= self.merged_until(Topic::MergedUntil { history, bucket_type }).await?;
+        let entry = self.ledger_entry(Topic::Skipped { history, position }).await?;
+        let reason = entry.map(|(_, reason)| serde_json::from_slice(&reason)).transpose();
+        Ok(EarlierMerge {
+            has_passed,
+            reason: reason.map_err(|_| EngineError::LaterRelease { what: "merge records" })?,
+        })
     }
 
     /// Merges all writes of a transaction or none, and returns the outcome of each. They have the same key. The caller
@@ -119,7 +119,7 @@ impl Engine {
             outcomes.into_iter().map(|it| rest.filter(|_| !is_skipped(&it)).unwrap_or(it)).collect::<Vec<_>>()
         };
         for (name, write) in writes {
-            if let Some(outcome) = self.earlier_outcome(&name.bucket.bucket_type, write).await? {
+            if let Some(outcome) = self.earlier_merge(&name.bucket.bucket_type, write).await?.final_outcome() {
                 let rest = Outcome::Skipped(Unmergeable::RestOfTransaction);
                 return Ok(vec![if outcome == Outcome::Present { outcome } else { rest }; writes.len()]);
             }
@@ -214,6 +214,20 @@ impl Engine {
     }
 }
 
+/// What the ledger says about a write.
+struct EarlierMerge {
+    has_passed: bool,
+    /// Why the write was skipped. An interrupted merge may have recorded this without passing the write.
+    reason: Option<Unmergeable>,
+}
+
+impl EarlierMerge {
+    fn final_outcome(&self) -> Option<Outcome> {
+        let is_final = self.has_passed && self.reason != Some(Unmergeable::Postponed);
+        is_final.then(|| self.reason.map_or(Outcome::Present, Outcome::Skipped))
+    }
+}
+
 /// The state that the steps of merging one write share.
 struct WriteMerge<'a> {
     engine: &'a Engine,
@@ -228,8 +242,11 @@ type Reservation<'a> = (Box<dyn Attempt + 'a>, ObjectLock<'a>);
 
 impl<'a> WriteMerge<'a> {
     async fn run(&self, receipt: &mut Receipt) -> Result<Outcome, EngineError> {
-        if let Some(reason) = self.write.exclusion {
-            return self.write(Err(reason), None, receipt).await;
+        match self.write.exclusion {
+            // A later merge applies its increments, so they get no offsets.
+            Some(reason @ Unmergeable::Postponed) => return Ok(Outcome::Skipped(reason)),
+            Some(reason) => return self.write(Err(reason), None, receipt).await,
+            None => {}
         }
         let (key_use, mut reservation) = self.reserve(receipt).await?;
         self.write(Ok(key_use), reservation.as_mut().map(|(attempt, _)| &mut **attempt as _), receipt).await

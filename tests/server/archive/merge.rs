@@ -153,13 +153,14 @@ fn transfer(server: &Server, [from, to]: [&str; 2], idempotency_key: Option<&str
 fn a_stranded_transaction_is_merged_or_skipped_as_a_whole() {
     let fork = Fork::after(&[], |server| ["a", "b", "replaced"].into_iter().for_each(|it| add(server, it, None, 1000)));
     let Fork { winner, loser, .. } = &fork;
-    loser.create_type("later", r#"{"datatype":"map"}"#);
+    loser.create_type("odd", r#"{"datatype":"map"}"#);
+    winner.create_type("odd", r#"{"datatype":"set"}"#);
     add(loser, "poor", None, 500);
     for (accounts, key, amount) in [
         (["a", "b"], None, 1),
         (["a", "b"], Some("retried"), 2),
         (["a", "replaced"], None, 4),
-        (["a", "later/c"], None, 8),
+        (["a", "odd/c"], None, 8),
         (["poor", "b"], Some("declined"), 16),
         (["a", "b"], Some("last"), 32),
     ] {
@@ -181,13 +182,62 @@ fn a_stranded_transaction_is_merged_or_skipped_as_a_whole() {
         fork.expect_skip(rest);
         let balances = ["a", "b", "replaced", "poor"].map(|name| value(winner, name)["n_counter"].take());
         assert_eq!(balances, [1000 - 35, 1000 + 35 + 64, 7, 500]);
-        drop(winner.ombak(&["bucket-type", "create", "later", r#"{"props":{"datatype":"map"}}"#]));
-        winner.printed(&["bucket-type", "activate", "later"]);
     }
-    assert_eq!(Client::of(winner).text("GET", &key("later", "c"), "").0, 404);
+    assert_eq!(Client::of(winner).text("GET", &key("odd", "c"), "").0, 404);
     assert_eq!(transfer(winner, ["a", "b"], Some("last"), 32), 200);
     assert_eq!(transfer(winner, ["rich", "b"], Some("granted"), 64), 200);
     assert_eq!(value(winner, "b")["n_counter"], 1000 + 35 + 64);
+}
+
+/// The second transfer needs the type `later`. The writes after it depend on it, except for the last one.
+fn fork_with_a_missing_type() -> Fork {
+    let fork = Fork::after(&[], |server| ["a", "b", "free"].into_iter().for_each(|it| add(server, it, None, 1000)));
+    let loser = &fork.loser;
+    loser.create_type("later", r#"{"datatype":"map"}"#);
+    assert_eq!(transfer(loser, ["a", "b"], None, 1), 200);
+    assert_eq!(transfer(loser, ["a", "later/c"], Some("waiting"), 2), 200);
+    assert_eq!(transfer(loser, ["a", "b"], None, 4), 200);
+    post(loser, "b", None, json!({ "update": { "n_counter": 8, "s_set": { "add_all": ["x", "y"] } } }));
+    post(loser, "b", None, json!({ "update": { "s_set": { "remove": "x" } } }));
+    add(loser, "free", None, 16);
+    fork.resolve();
+    for _ in 0..2 {
+        fork.expect_skip("skip\tmaps/b\tb\tit is part of a transaction that needs a missing bucket type");
+        assert_eq!(["a", "b", "free"].map(|name| value(&fork.winner, name)["n_counter"].take()), [999, 1001, 1016]);
+    }
+    fork
+}
+
+#[test]
+fn a_transaction_waits_for_its_bucket_type_and_later_writes_do_not_overtake_it() {
+    for is_retried in [false, true] {
+        let mut fork = fork_with_a_missing_type();
+        fork.restart_winner(&[]);
+        let winner = &fork.winner;
+        add(winner, "free", None, 32);
+        winner.create_type("later", r#"{"datatype":"map"}"#);
+        if is_retried {
+            assert_eq!(transfer(winner, ["a", "later/c"], Some("waiting"), 2), 200);
+        }
+        for options in [&["--dry-run"][..], &[], &[]] {
+            assert!(succeeded(fork.merge(options)).contains(" 0 skipped"));
+        }
+        assert_eq!(transfer(winner, ["a", "later/c"], Some("waiting"), 2), 200);
+        assert_eq!(["a", "free"].map(|name| value(winner, name)["n_counter"].take()), [993, 1048]);
+        assert_eq!(value(winner, "b"), json!({ "n_counter": 1013, "s_set": ["y"] }));
+        assert_eq!(Client::of(winner).get(&key("later", "c"))["value"]["n_counter"], 2);
+        assert!(!status(winner).contains("stranded"));
+    }
+}
+
+#[test]
+fn a_waiting_transaction_is_skipped_if_its_bucket_type_is_created_differently() {
+    let fork = fork_with_a_missing_type();
+    fork.winner.create_type("later", r#"{"datatype":"set"}"#);
+    for _ in 0..2 {
+        fork.expect_skip("skip\tmaps/b\ta\tanother write of its transaction cannot be merged");
+        assert_eq!(["a", "b"].map(|name| value(&fork.winner, name)["n_counter"].take()), [995, 1013]);
+    }
 }
 
 #[test]
@@ -258,7 +308,7 @@ fn unmergeable_writes_are_listed_and_a_second_merge_brings_nothing_back() {
 
     done(&mut winner.connect(), &update("sets", "k", set(&[], &["a"])));
     winner.create_type("new", r#"{"datatype":"set"}"#);
-    expected.retain(|line| *line != "new/b k");
+    expected.retain(|line| !["new/b k", "settings type/new"].contains(line));
     assert_eq!(skipped(), expected);
     assert_eq!(members(winner, "k").0, ["b"]);
     assert_eq!(value(winner, "k")["n_counter"], 110);

@@ -255,3 +255,50 @@ fn a_write_to_a_map_that_has_expired_on_both_servers_does_not_hold_up_its_transa
     assert_eq!(value(&fork.winner, "k")["n_counter"], 90);
     assert!(!status(&fork.winner).contains("stranded"));
 }
+
+/// Each stranded transaction increments a session and the map of the same name. The primary then ends every session.
+#[test]
+fn a_transaction_is_merged_unless_its_write_to_an_expired_map_may_keep_that_map_alive() {
+    const PAST: &str = "2002-01-01T00:00:00Z";
+    const FUTURE: &str = "2999-01-01T00:00:00Z";
+    let names = ["inherited", "assigned", "deleted-there", "deleted-here", "shortened", "extended", "cleared"];
+    let set_deadline = |server: &Server, name: &str, deadline: &str| {
+        Client::of(server).write("POST", &key("sessions", name), json!({ "update": { "until_register": deadline } }));
+    };
+    for ttl in [0, 86_400_000] {
+        // With a feed, expired objects are removed at once.
+        let props = json!({ "datatype": "map", "expire_after_ms": ttl, "changes_retention_ms": "1h" });
+        // The deadlines take effect only after the writes, so the test needs no timing.
+        let deadlines = ["props", "set", "sessions/b", r#"{"props":{"expire_at_field":"until_register"}}"#];
+        let fork = Fork::after(&[], |server| {
+            server.create_type("sessions", &props.to_string());
+            for name in names {
+                set_deadline(server, name, if ["deleted-there", "shortened"].contains(&name) { FUTURE } else { PAST });
+            }
+        });
+        let Fork { winner, loser, .. } = &fork;
+        for name in names {
+            let update =
+                |bucket_type| json!({ "bucket_type": bucket_type, "key": name, "update": { "n_counter": 30 } });
+            let body = json!({ "atomic": true, "writes": [update("maps"), update("sessions")] }).to_string();
+            assert_eq!(Client::of(loser).text("POST", "/v1/types/maps/buckets/b/write", &body).0, 200);
+        }
+        set_deadline(loser, "deleted-here", PAST);
+        set_deadline(loser, "extended", FUTURE);
+        loser.printed(&["update", "sessions/b", "cleared", r#"{"remove":["until_register"]}"#]);
+        loser.printed(&["del", "sessions/b", "deleted-there"]);
+        set_deadline(loser, "assigned", PAST);
+        fork.resolve();
+        winner.printed(&["del", "sessions/b", "deleted-here"]);
+        for name in ["shortened", "deleted-there"] {
+            set_deadline(winner, name, PAST);
+        }
+        winner.printed(&deadlines);
+        wait_until("the sessions have expired", || winner.metric("ombak_objects_expired_total") == 6.0);
+
+        let output = fork.merge(&[]);
+        assert_eq!(listed(&output, "drop"), names[..4], "{output:?}");
+        assert_eq!(names.map(|name| count(winner, name)), [Some(30), Some(30), Some(30), Some(30), None, None, None]);
+        assert_eq!(winner.printed(&["keys", "sessions/b"]), "");
+    }
+}

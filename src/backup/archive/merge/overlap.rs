@@ -81,7 +81,10 @@ impl Overlap {
                 match found.fields.get(&found.hasher.hash_one((key.id, name))).filter(|_| is_repeated) {
                     Some(fields) => object.add_retry(delta, *fields == fields_hash(&found.hasher, delta)),
                     None if is_repeated && !key.is_from_client() => {}
-                    None => object.add_concurrent(delta),
+                    None => {
+                        object.add_concurrent(delta);
+                        object.note_lifetime(delta, &engine.merge_rules(&name.bucket));
+                    }
                 }
             }
         })

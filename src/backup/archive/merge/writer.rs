@@ -71,6 +71,8 @@ pub(super) struct Writer<'a> {
     listed: HashSet<u64>,
     /// For the hashed name of each object with a skipped write, whether such a write may have reset its counters.
     incomplete: HashMap<u64, bool>,
+    /// The hashed names of the objects with a postponed write. Their later writes must not overtake it.
+    postponed: HashSet<u64>,
     /// Whether the archive lacks discarded writes, whose increments may be part of any counter cell.
     lacks_offsets: bool,
     summary: MergeSummary,
@@ -89,7 +91,7 @@ impl<'a> Writer<'a> {
         records: Vec<(Bytes, Bytes)>,
         lines: mpsc::Sender<String>,
     ) -> Self {
-        let (types, listed, incomplete, lacks_offsets, summary) = Default::default();
+        let (types, listed, incomplete, postponed, lacks_offsets, summary) = Default::default();
         Self {
             engine,
             options,
@@ -98,6 +100,7 @@ impl<'a> Writer<'a> {
             lines,
             listed,
             incomplete,
+            postponed,
             lacks_offsets,
             summary,
             receipt: Receipt::until_synced(),
@@ -165,9 +168,9 @@ impl<'a> Writer<'a> {
         let mut write = StrandedWrite { history: self.options.history, position, key, delta, exclusion: None };
         if name.bucket.bucket_type == LEDGER_TYPE {
             // An import record follows its object. All other entries describe only the other server's store.
-            if let Some(object) = Topic::recorded_object(&name)
-                && !self.incomplete.contains_key(&self.hash_of(&object))
-            {
+            let Some(object) = Topic::recorded_object(&name) else { return Ok(()) };
+            write.exclusion = self.postponement(&object);
+            if write.exclusion.is_some() || !self.incomplete.contains_key(&self.hash_of(&object)) {
                 self.apply(&name, &object, &write, overlap.use_of(key)).await?;
             }
             return Ok(());
@@ -187,9 +190,23 @@ impl<'a> Writer<'a> {
             write.exclusion = self.unmergeable_type(&name).or_else(|| self.exclusion(&name, &write, overlap));
             writes.push((name, write));
         }
+        let must_wait =
+            |write: &StrandedWrite| matches!(write.exclusion, Some(Unmergeable::MissingType | Unmergeable::Postponed));
+        let is_postponed = writes.iter().any(|(_, write)| must_wait(write)) && self.engine.check_transactions().is_ok();
+        if is_postponed {
+            writes.iter_mut().for_each(|(_, write)| write.exclusion = Some(Unmergeable::Postponed));
+        }
         // An obsolete write would have no effect by now, so the rest of the transaction does not need it.
         let obsolete = |write: &StrandedWrite| write.exclusion.filter(|reason| reason.is_obsolete());
         let needed: Vec<_> = writes.iter().filter(|(_, write)| obsolete(write).is_none()).collect();
+        // Every store applies a single write atomically.
+        if is_postponed || needed.len() == 1 {
+            for (name, write) in &writes {
+                let outcome = self.apply(name, name, write, overlap.use_of(key)).await?;
+                self.note_object(name, outcome, overlap).await;
+            }
+            return Ok(());
+        }
         let merging =
             self.engine.merge_transaction(&needed, overlap.use_of(key), self.options.is_dry_run, &mut self.receipt);
         let mut outcomes = merging.await?.into_iter();
@@ -210,9 +227,14 @@ impl<'a> Writer<'a> {
         let is_unwanted = self.options.skips_deleted && !is_retried && self.revival(name, overlap).is_some();
         let rules = self.engine.merge_rules(&name.bucket);
         let now = Moment::now().since_epoch();
-        (overlap.divergence(name).and_then(|object| object.exclusion(&write.delta, &rules, now)))
+        self.postponement(name)
+            .or_else(|| overlap.divergence(name)?.exclusion(&write.delta, &rules, now))
             .or(is_unwanted.then_some(Unmergeable::Deleted))
             .or(is_amount_unknown.then_some(Unmergeable::UnknownAmount))
+    }
+
+    fn postponement(&self, name: &ObjectName) -> Option<Unmergeable> {
+        self.postponed.contains(&self.hash_of(name)).then_some(Unmergeable::Postponed)
     }
 
     fn revival(&self, name: &ObjectName, overlap: &Overlap) -> Option<Revival> {
@@ -248,8 +270,10 @@ impl<'a> Writer<'a> {
         }
         let outcome =
             self.engine.merge_stranded(name, write, key_use, self.options.is_dry_run, &mut self.receipt).await?;
-        if matches!(outcome, Outcome::Skipped(reason) if reason.is_reported() || write.may_reset_counters()) {
-            let hash = self.hash_of(object);
+        let hash = self.hash_of(object);
+        if outcome == Outcome::Skipped(Unmergeable::Postponed) {
+            self.postponed.insert(hash);
+        } else if matches!(outcome, Outcome::Skipped(reason) if reason.is_reported() || write.may_reset_counters()) {
             *self.incomplete.entry(hash).or_default() |= write.may_reset_counters();
         }
         Ok(outcome)
@@ -284,10 +308,15 @@ impl<'a> Writer<'a> {
     }
 
     async fn compare_record(&mut self, name: &Bytes, value: Option<Bytes>) -> Result<(), ArchiveError> {
+        let mut is_equal = self.records.iter().find(|(own, _)| own == name).map(|(_, own)| own) == value.as_ref();
         if let Some(value) = &value {
             self.compare_type(name, value)?;
+            // The creation of a bucket type is present if the same type has been activated here.
+            is_equal |= decode_bucket_record(name, value)?.is_some_and(|(type_name, stranded)| {
+                !stranded.active
+                    && self.engine.buckets().type_props(&type_name).is_some_and(|own| *own == stranded.props)
+            });
         }
-        let is_equal = self.records.iter().find(|(own, _)| own == name).map(|(_, own)| own) == value.as_ref();
         let outcome = if is_equal { Outcome::Present } else { Outcome::Skipped(Unmergeable::Setting) };
         self.note(outcome, ["settings".to_owned(), record_text(name)]).await;
         Ok(())
