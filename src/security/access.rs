@@ -9,7 +9,17 @@ use super::{Denied, Permission, Place, Security};
 
 /// The rights of a client. Grants and revokes take effect at once. Clones share the same rights.
 #[derive(Clone, Default)]
-pub struct Access(Option<Arc<Login>>);
+pub struct Access(Holder);
+
+#[derive(Clone, Default)]
+enum Holder {
+    /// Needs no login, even if security is enabled.
+    #[default]
+    Anyone,
+    /// Has all rights while security is off, and none while it is on.
+    Anonymous(Security),
+    User(Arc<Login>),
+}
 
 struct Login {
     user: Arc<str>,
@@ -29,26 +39,38 @@ pub enum NoAccess {
     /// The user has been deleted.
     #[error("Permission denied: There is no user '{0}' any more")]
     NoUser(Arc<str>),
+    /// Security was enabled after the client was admitted without a login.
+    #[error("Security is enabled, please reconnect and authenticate")]
+    Expired,
 }
 
 impl Access {
     /// All rights, for clients that do not have to log in.
     pub fn unlimited() -> Self {
-        Self(None)
+        Self(Holder::Anyone)
+    }
+
+    pub(super) fn anonymous(security: Security) -> Self {
+        Self(Holder::Anonymous(security))
     }
 
     pub(super) fn of(user: &str, identity: Identity, security: Security) -> Self {
-        Self(Some(Arc::new(Login { user: user.into(), identity, security })))
+        Self(Holder::User(Arc::new(Login { user: user.into(), identity, security })))
     }
 
     /// The user's name. `None` if the client did not have to log in.
     pub fn user(&self) -> Option<&str> {
-        self.0.as_ref().map(|login| &*login.user)
+        if let Holder::User(login) = &self.0 { Some(&login.user) } else { None }
     }
 
     /// Whether the client has all rights.
     pub fn is_unlimited(&self) -> bool {
-        self.0.is_none()
+        self.user().is_none() && !self.has_expired()
+    }
+
+    /// Whether the client has not logged in, and security was enabled after the client was admitted.
+    pub(crate) fn has_expired(&self) -> bool {
+        matches!(&self.0, Holder::Anonymous(security) if security.is_enabled())
     }
 
     /// [`check`](Self::check) for a permission that is known to exist.
@@ -62,7 +84,10 @@ impl Access {
     /// # Errors
     /// When the client does not have it, or when the server cannot know.
     pub fn check(&self, permission: &'static str, place: Place<'_>) -> Result<(), NoAccess> {
-        let Some(Login { user, identity, security }) = self.0.as_deref() else { return Ok(()) };
+        let Holder::User(login) = &self.0 else {
+            return if self.has_expired() { Err(NoAccess::Expired) } else { Ok(()) };
+        };
+        let Login { user, identity, security } = &**login;
         if !security.is_known() {
             return Err(NoAccess::Unknown);
         }

@@ -84,7 +84,12 @@ impl Logins {
 
     /// Whether new clients must log in.
     pub fn are_asked_for(&self) -> bool {
-        self.0.security.directory().enabled
+        self.0.security.is_enabled()
+    }
+
+    /// The rights of a client that is served without a login because security is off.
+    pub(crate) fn anonymous(&self) -> Access {
+        Access::anonymous(self.0.security.clone())
     }
 
     /// Checks a login. A valid one is remembered for a minute, unless users or permissions change. If the client leaves

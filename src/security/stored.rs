@@ -1,7 +1,7 @@
 //! The current directory, and its record in the store.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, Weak};
 use std::time::Duration;
 
@@ -68,6 +68,10 @@ struct Inner {
     is_new: bool,
     // Every request reads this. No task holds the lock across an `await`.
     current: RwLock<Arc<Current>>,
+    /// A copy of the directory's `enabled`, so that anonymous requests take no lock.
+    is_enabled: AtomicBool,
+    /// Whether logins stay required, whatever another server changes.
+    is_required: AtomicBool,
     /// The version of the store's records that the directory shows.
     version: AtomicU64,
     // A change holds this lock until it is durable and visible.
@@ -138,9 +142,10 @@ impl Security {
         directory: Arc<Directory>,
         version: u64,
     ) -> Self {
+        let (is_enabled, version) = (directory.enabled.into(), version.into());
         let current = RwLock::new(Arc::new(Current::new(directory)));
-        let inner = Inner { store, algorithm, tls, is_new, current, version: version.into(), changing: Arc::default() };
-        Self(Arc::new(inner))
+        let (is_required, changing) = Default::default();
+        Self(Arc::new(Inner { store, algorithm, tls, is_new, current, is_enabled, is_required, version, changing }))
     }
 
     pub(crate) fn tls(&self) -> TlsSupport {
@@ -165,6 +170,20 @@ impl Security {
     /// Whether the directory is current. It may not be when this server has not reached the database for a while.
     pub(super) fn is_known(&self) -> bool {
         self.0.is_known()
+    }
+
+    /// Whether clients must log in.
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.0.is_enabled.load(Ordering::Acquire) || self.is_required()
+    }
+
+    /// Makes clients log in from now on, even if a primary or another server of the cluster disables security.
+    pub(crate) fn require(&self) {
+        self.0.is_required.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_required(&self) -> bool {
+        self.0.is_required.load(Ordering::Relaxed)
     }
 
     /// The current directory.
@@ -288,8 +307,9 @@ impl Inner {
     }
 
     fn replace(&self, directory: Directory) {
-        let current = Arc::new(Current::new(Arc::new(directory)));
+        let (is_enabled, current) = (directory.enabled, Arc::new(Current::new(Arc::new(directory))));
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = current;
+        self.is_enabled.store(is_enabled, Ordering::Release);
     }
 
     /// Returns the version of the records afterwards.

@@ -128,3 +128,16 @@ fn with_security_a_primary_must_show_the_certificate_of_its_name() {
     wait_until("a refusal", || at_replica(&get).err().filter(|error| error.contains("please authenticate")));
     wait_until("a value", || at_replica(&as_user).ok().filter(|printed| printed.contains(r#""v""#)));
 }
+
+#[test]
+fn enabling_security_ends_the_stream_of_a_primary_without_a_certificate() {
+    let mut cluster = Cluster::new(&[]);
+    cluster.start_etcd(&[]);
+    cluster.form(2, |_, _| ());
+    let primary = cluster.wait_until_whole();
+    let replica = 1 - primary;
+    cluster.printed(replica, "security enable").unwrap();
+    cluster.printed(primary, "map put m k v").unwrap();
+    // The put is acknowledged only after the replica has stored it, or has left the members that are in sync.
+    assert_eq!(cluster.status(primary)["members"][replica]["in_sync"], false);
+}

@@ -15,7 +15,7 @@ use tower::ServiceExt;
 use super::connection::Peer;
 use super::header::TERM_METADATA;
 use crate::domain::atomix::MapName;
-use crate::security::{Access, Credentials, Logins, Permission, Place, lower_case, parse_authorization};
+use crate::security::{Access, Credentials, Logins, NoAccess, Permission, Place, lower_case, parse_authorization};
 
 /// Services that need no login: health and reflection.
 const OPEN: [&str; 2] = ["/grpc.health.", "/grpc.reflection."];
@@ -24,9 +24,16 @@ const OPEN: [&str; 2] = ["/grpc.health.", "/grpc.reflection."];
 const GROUP: &str = "/ombak.group.";
 const BACKUP: &str = "/atomix.pb.map.MapService/Backup";
 
-/// The name in the certificate of a caller that says that it is a member, if logins are asked for.
+/// Marks a request whose caller says that it is a member. While logins are required, its certificate must prove that.
 #[derive(Clone)]
-struct MemberName(Option<Arc<str>>);
+struct MemberCall(Option<Logins>);
+
+impl MemberCall {
+    /// The name in the caller's certificate. `None` if security is off.
+    fn name(&self, extensions: &Extensions) -> Result<Option<Arc<str>>, Status> {
+        self.0.as_ref().is_some_and(Logins::are_asked_for).then(|| member_name(extensions.get::<Peer>())).transpose()
+    }
+}
 
 /// If a request has this extension, its login puts the user's name there for the log.
 #[derive(Clone, Default)]
@@ -59,23 +66,24 @@ where
 
     fn call(&mut self, mut request: Request<A>) -> Self::Future {
         let is_open = OPEN.iter().any(|service| request.uri().path().starts_with(service));
-        let logins = self.logins.clone().filter(|logins| !is_open && logins.are_asked_for());
+        let logins = self.logins.clone().filter(|_| !is_open);
         let (inner, path) = (self.inner.clone(), request.uri().path());
         if self.is_member
             && (path.starts_with(GROUP) || path == BACKUP && request.headers().contains_key(TERM_METADATA))
         {
             return Box::pin(async move {
-                let name = match logins.map(|_| member_name(request.extensions().get::<Peer>())).transpose() {
-                    Ok(name) => name,
-                    Err(status) => return Ok(status.into_http()),
-                };
-                request.extensions_mut().insert(MemberName(name));
+                let call = MemberCall(logins);
+                if let Err(status) = call.name(request.extensions()) {
+                    return Ok(status.into_http());
+                }
+                request.extensions_mut().insert(call);
                 inner.oneshot(request).await
             });
         }
         Box::pin(async move {
             let access = match logins {
                 None => Ok(Access::unlimited()),
+                Some(logins) if !logins.are_asked_for() => Ok(logins.anonymous()),
                 Some(logins) => log_in(&logins, request.headers(), request.extensions().get::<Peer>()).await,
             };
             let access = match access {
@@ -118,8 +126,8 @@ fn member_name(peer: Option<&Peer>) -> Result<Arc<str>, Status> {
 
 /// Checks that a caller is the member with this name.
 pub(super) fn permit_member(extensions: &Extensions, name: &str) -> Result<(), Status> {
-    match extensions.get::<MemberName>() {
-        Some(MemberName(shown)) if shown.as_ref().is_none_or(|shown| shown.eq_ignore_ascii_case(name)) => {
+    match extensions.get::<MemberCall>().map(|call| call.name(extensions)).transpose()? {
+        Some(shown) if shown.as_ref().is_none_or(|shown| shown.eq_ignore_ascii_case(name)) => {
             extensions.get::<Peer>().inspect(|peer| peer.login.let_in());
             Ok(())
         }
@@ -163,5 +171,8 @@ pub(super) fn permit(access: &Access, permission: Permission, map: &MapName) -> 
 
 /// Checks that a client has a permission.
 pub(super) fn permit_at(access: &Access, permission: Permission, place: Place<'_>) -> Result<(), Status> {
-    access.require(permission, place).map_err(|error| Status::permission_denied(error.to_string()))
+    access.require(permission, place).map_err(|error| match error {
+        NoAccess::Expired => Status::unauthenticated(error.to_string()),
+        _ => Status::permission_denied(error.to_string()),
+    })
 }

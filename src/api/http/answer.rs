@@ -49,12 +49,14 @@ pub(super) async fn answer<A: Api>(
     let (answered, work) = {
         // The future is large. Pinning it here avoids a move.
         let answering = pin!(async {
-            server.guests.check_host(&head)?;
-            if let Some(preflight) = server.guests.preflight(&head) {
-                return Ok(preflight);
-            }
             if let Some(engine) = api.engine().filter(|engine| engine.is_shared() && !label.is_of_server) {
                 Box::pin(catch_up(server, engine)).await;
+            }
+            if !server.accepts_any_host() {
+                server.guests.check_host(&head)?;
+            }
+            if let Some(preflight) = server.guests.preflight(&head) {
+                return Ok(preflight);
             }
             let exchange = Exchange { head: &head, server, at_work: &at_work, held: &mut held };
             api.answer(&route, exchange, &mut receipt).await
@@ -118,6 +120,7 @@ pub(super) async fn answer<A: Api>(
     let mut sequel = Sequel::default();
     if response.body().is_stream() {
         sequel = traced.sequel();
+        response.body_mut().access = head.login.get().cloned().unwrap_or_default();
         at_work.running.iter().for_each(|running| running.wait_for_durability(false));
     }
     drop((held.in_flight, answered, traced));

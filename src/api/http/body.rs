@@ -12,6 +12,7 @@ use flate2::write::GzEncoder;
 use hyper::body::{Frame, SizeHint};
 
 use super::work::AtWork;
+use crate::security::{Access, NoAccess};
 use crate::support::budget::Reservation;
 use crate::support::telemetry::request::Sequel;
 use crate::support::telemetry::task::caught;
@@ -27,6 +28,8 @@ pub(super) struct Body {
     /// The request counts as in work until the body is complete.
     at_work: Option<AtWork>,
     sequel: Sequel,
+    /// A stream is cut off when these rights expire.
+    pub(super) access: Access,
 }
 
 #[derive(Default)]
@@ -158,7 +161,10 @@ impl Body {
                 Poll::Ready(Ok(Some(bytes)))
             }
             Content::Pieces(pieces) => {
-                let made = ready!(pieces.0.as_mut().poll(ctx));
+                let made = match ready!(pieces.0.as_mut().poll(ctx)) {
+                    Ok(Some((_, _, None))) if self.access.has_expired() => Err(io::Error::other(NoAccess::Expired)),
+                    made => made,
+                };
                 self.content = Content::Empty;
                 Poll::Ready(made.inspect_err(|error| self.sequel.fail(&error.to_string())).map(|made| {
                     made.map(|(piece, rest, failure)| {

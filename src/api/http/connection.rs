@@ -17,11 +17,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::cross_origin::Guests;
 use super::options::HttpOptions;
-use super::request::STREAMS_MAX;
+use super::request::{Head, STREAMS_MAX};
 use super::response::{HEADERS_MAX, Response};
 use super::wire::{Patience, Wire};
 use super::work::{AtWork, InWork};
-use crate::security::Logins;
+use crate::security::{Access, Logins};
 use crate::support::door::{Budget, Caller, SMALL_BYTES_MAX, SharedSocket};
 use crate::support::telemetry::{clients, task};
 
@@ -59,6 +59,7 @@ pub(super) struct Server {
     pub(super) options: HttpOptions,
     pub(super) budget: Budget,
     pub(super) guests: Guests,
+    is_loopback: bool,
     /// Checks logins, if clients must log in.
     pub(super) logins: Option<Logins>,
     pub(super) shared_seats: Arc<Semaphore>,
@@ -87,13 +88,24 @@ impl Server {
             .initial_connection_window_size(WINDOW_BYTES)
             .max_header_list_size(u32::try_from(options.header_size_bytes_max).unwrap_or(u32::MAX))
             .max_send_buf_size(SMALL_BYTES_MAX);
-        let guests = Guests {
-            origins: options.allowed_origins.clone(),
-            // If the server can be reached from other machines, it may have any name.
-            hosts: address.ip().is_loopback().then(|| options.hosts.clone()),
-            is_secure: false,
-        };
-        Self { options, budget, guests, logins: None, shared_seats: Arc::new(Semaphore::new(SHARED_SEATS)), builder }
+        let guests =
+            Guests { origins: options.allowed_origins.clone(), hosts: options.hosts.clone(), is_secure: false };
+        let (is_loopback, shared_seats) = (address.ip().is_loopback(), Arc::new(Semaphore::new(SHARED_SEATS)));
+        Self { options, budget, guests, is_loopback, logins: None, shared_seats, builder }
+    }
+
+    fn requires_login(&self) -> bool {
+        self.logins.as_ref().is_some_and(Logins::are_asked_for)
+    }
+
+    /// Whether any host name is accepted. A public listener has many names, and logins protect it from DNS rebinding.
+    pub(super) fn accepts_any_host(&self) -> bool {
+        !self.is_loopback && self.requires_login()
+    }
+
+    /// Admits a request without a login, because security is off. Its rights end if security is enabled.
+    pub(super) fn admit_anonymous(&self, head: &Head) -> Access {
+        head.login.get_or_init(|| self.logins.as_ref().map(Logins::anonymous).unwrap_or_default()).clone()
     }
 
     /// Serves a connection, and has each of its requests answered.
@@ -106,8 +118,7 @@ impl Server {
     ) {
         let Client { caller, since, socket } = client;
         let HttpOptions { request_timeout, write_timeout, idle_timeout, login_timeout, .. } = self.options;
-        let is_stranger = self.logins.as_ref().is_some_and(Logins::are_asked_for);
-        let login = since.checked_add(login_timeout).filter(|_| is_stranger);
+        let login = since.checked_add(login_timeout).filter(|_| self.requires_login());
         let patience = Patience { head: request_timeout, write: write_timeout, idle: idle_timeout, login };
         let in_work = InWork::of(clients::Client::connect(caller.door.name(), caller.peer));
         let wire = Wire::new(stream, socket, patience, in_work.clone());

@@ -1,6 +1,6 @@
 //! Protects the server from web pages of other origins. Any page in a browser can send requests to a server on the same
-//! machine or network. So requests from pages of other origins are refused. A server on the loopback device also
-//! refuses requests for foreign host names, because somebody else may have made such a name refer to it.
+//! machine or network. So requests from pages of other origins are refused. Requests for unknown host names are
+//! refused too, because somebody else may have made such a name refer to this server.
 
 use std::net::IpAddr;
 
@@ -21,9 +21,8 @@ const ANY: &str = "*";
 pub(super) struct Guests {
     /// Other origins whose pages may send requests, such as `https://example.org`. `*` allows all.
     pub(super) origins: Vec<String>,
-    /// Names with dots, without a port, by which the server may be addressed. `*` allows all. `None` means that there
-    /// is no check.
-    pub(super) hosts: Option<Vec<String>>,
+    /// Names with dots, without a port, by which the server may be addressed. `*` allows all.
+    pub(super) hosts: Vec<String>,
     pub(super) is_secure: bool,
 }
 
@@ -82,14 +81,11 @@ impl Guests {
     /// # Errors
     /// When it has a name that may belong to somebody else.
     pub(super) fn check_host(&self, head: &Head) -> Result<(), HttpError> {
-        let (Some(hosts), Some(named)) = (&self.hosts, head.text("host").or_else(|| Some(head.uri.host()?.into())))
-        else {
-            return Ok(());
-        };
+        let Some(named) = head.text("host").or_else(|| Some(head.uri.host()?.into())) else { return Ok(()) };
         let authority = authority(head);
         let host = authority.as_ref().map_or(&*named, Authority::host).trim_matches(['[', ']']);
         let is_own = host.parse::<IpAddr>().is_ok() || !host.trim_end_matches('.').contains('.');
-        let is_listed = || hosts.iter().any(|listed| listed == ANY || listed.eq_ignore_ascii_case(host));
+        let is_listed = || self.hosts.iter().any(|listed| listed == ANY || listed.eq_ignore_ascii_case(host));
         if is_own || is_listed() { Ok(()) } else { Err(HttpError::Misdirected) }
     }
 
@@ -182,7 +178,7 @@ mod tests {
 
     fn guests(origins: &[&str]) -> Guests {
         let origins = origins.iter().map(|&origin| origin.to_owned()).collect();
-        Guests { origins, hosts: Some(vec!["riak.example".into()]), is_secure: false }
+        Guests { origins, hosts: vec!["riak.example".into()], is_secure: false }
     }
 
     #[test]
@@ -246,7 +242,7 @@ mod tests {
             assert_eq!(guests(&[]).check_host(&head(&[("host", host)])).is_ok(), is_own, "{host}");
         }
         assert!(guests(&[]).check_host(&head(&[])).is_ok());
-        let open = Guests { hosts: None, ..guests(&[]) };
+        let open = Guests { hosts: vec![ANY.into()], ..guests(&[]) };
         assert!(open.check_host(&head(&[("host", "evil.example")])).is_ok());
     }
 }

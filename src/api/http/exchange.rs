@@ -16,6 +16,7 @@ use super::error::HttpError;
 use super::request::Head;
 use super::work::AtWork;
 use crate::domain::key::ObjectName;
+use crate::security::{Access, NoAccess};
 use crate::support::budget::Reservation;
 use crate::support::door::Share;
 use crate::support::telemetry::monitor;
@@ -103,13 +104,13 @@ impl Exchange<'_> {
         waited
     }
 
-    /// Reads the body of a client that may make the request.
-    pub(super) async fn body(&mut self) -> Result<Bytes, HttpError> {
+    /// Reads the body of a client that may make the request. Fails if security was enabled while the body arrived.
+    pub(super) async fn body<E: From<HttpError> + From<NoAccess>>(&mut self) -> Result<Bytes, E> {
         self.held.in_flight = Default::default();
         let body = self.receive(self.server.options.body_size_bytes_max, self.server.options.request_timeout).await;
         let body = body.inspect_err(|error| self.held.closes |= !matches!(error, HttpError::Checksum))?;
         self.admit().await;
-        Ok(body)
+        if self.head.login.get().is_some_and(Access::has_expired) { Err(NoAccess::Expired.into()) } else { Ok(body) }
     }
 
     /// Reads the body within the limits for a client without a login.

@@ -26,7 +26,7 @@ pub(super) struct Head {
     /// The decoded parameters of the URL, in their order.
     parameters: Vec<(Bytes, Bytes)>,
     pub(super) caller: Caller,
-    /// The login, once it was found valid. The log names its user.
+    /// The client's rights, once it was admitted. The log names its user.
     pub(super) login: OnceLock<Access>,
     /// The size up to which the bodies of request and answer are small. They need no part of the budget then.
     pub(super) small_bytes_max: usize,

@@ -55,7 +55,7 @@ impl GroupServer {
             tokio::select! {
                 status = server.streams.stopped() => Err(status),
                 () = answers.closed() => Ok(()),
-                ended = try_join(server.store(follower, stream, requests, receipts), answer(waiting, &answers)) => ended.map(drop),
+                ended = try_join(server.store(follower, &extensions, stream, requests, receipts), answer(waiting, &answers)) => ended.map(drop),
             }
         })
     }
@@ -64,12 +64,15 @@ impl GroupServer {
     async fn store(
         &self,
         follower: Follower,
+        extensions: &Extensions,
         stream: u64,
         mut requests: Streaming<BackupRequest>,
         receipts: mpsc::Sender<Result<Receipt, Status>>,
     ) -> Result<(), Status> {
         while let Some(request) = requests.message().await.transpose() {
             let storing = async {
+                // Security may have been enabled since the stream was opened.
+                permit_member(extensions, &follower.primary)?;
                 let stored = follower.store(stream, self.parse(request.map_err(usual)?)?).await;
                 // This comes second, so that it also covers a request without entries, and names the reason of a refusal.
                 follower.check().map_err(rejected)?;

@@ -85,7 +85,7 @@ impl<'a> Ask<'a> {
                 _ if has_token => Access::unlimited(),
                 Some(logins) => access::let_in(logins, server.guests.is_secure, self.head, self.route).await?,
                 None if token.is_some() => return Err(Refusal::NoLogin),
-                None => Access::unlimited(),
+                None => server.admit_anonymous(self.head),
             };
             if has_token || logins.is_none() || access.user().is_some() {
                 self.exchange.at_work.let_in();
@@ -106,7 +106,7 @@ impl<'a> Ask<'a> {
     /// When the body does not arrive, is too large, or does not match its checksum.
     pub(super) async fn body(&mut self) -> Result<Bytes, Refusal> {
         self.let_in().await?;
-        Ok(self.exchange.body().await?)
+        self.exchange.body().await
     }
 
     /// Reads a body that Riak checks before it checks the login. If the client has no permission, a small body is still

@@ -74,12 +74,12 @@ pub(super) struct Call<'a, 'b> {
 impl Call<'_, '_> {
     pub(super) async fn json_body(&mut self) -> Result<Bytes, Problem> {
         self.require_json()?;
-        Ok(without_bom(self.exchange.body().await?)?)
+        Ok(without_bom(self.exchange.body::<Problem>().await?)?)
     }
 
     /// Parses the body of a request that changes settings. Returns `None` if the body is empty.
     pub(super) async fn settings(&mut self) -> Result<Option<Term>, Problem> {
-        let body = without_bom(self.exchange.body().await?)?;
+        let body = without_bom(self.exchange.body::<Problem>().await?)?;
         if body.is_empty() {
             return Ok(None);
         }
@@ -90,7 +90,7 @@ impl Call<'_, '_> {
     }
 
     pub(super) async fn refuse_body(&mut self) -> Result<(), Problem> {
-        if self.exchange.body().await?.is_empty() {
+        if self.exchange.body::<Problem>().await?.is_empty() {
             return Ok(());
         }
         Err(Problem::new(Code::MALFORMED, "this request must not have a body"))

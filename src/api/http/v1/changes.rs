@@ -42,7 +42,7 @@ pub(super) async fn changes(call: Call<'_, '_>) -> Result<Response, Problem> {
             "`wait_ms` cannot be used with an event stream, which stays open indefinitely",
         ));
     }
-    let rights = Rights { name: name.detached(), access, logins: exchange.server.logins.clone() };
+    let rights = Rights { name: name.detached(), access };
     check(&rights, &asked)?;
     // A browser that connects again repeats its first URL.
     let last_event = exchange.head.header("last-event-id").filter(|id| !id.is_empty());

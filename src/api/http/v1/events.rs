@@ -12,7 +12,7 @@ use crate::api::http::login::NoLogin;
 use crate::api::http::problem::Problem;
 use crate::api::http::response::{self, Response, set};
 use crate::domain::key::ObjectName;
-use crate::security::{Access, Logins};
+use crate::security::Access;
 
 pub(super) const EVENT_STREAM: &str = "text/event-stream";
 
@@ -40,13 +40,11 @@ pub(super) fn error(problem: &Problem, failure: &mut Option<String>) -> Bytes {
 pub(super) struct Rights {
     pub(super) name: ObjectName,
     pub(super) access: Access,
-    pub(super) logins: Option<Logins>,
 }
 
 impl Rights {
     pub(super) fn check(&self, need: Need) -> Result<(), Problem> {
-        // Security may have been enabled since the request began.
-        if self.access.is_unlimited() && self.logins.as_ref().is_some_and(Logins::are_asked_for) {
+        if self.access.has_expired() {
             return Err(NoLogin::Refused.into());
         }
         require(&self.access, need, &self.name)

@@ -106,6 +106,8 @@ impl V1 {
             if let Some(logins) = server.logins.as_ref().filter(|logins| logins.are_asked_for()) {
                 access = log_in(logins, server.guests.is_secure, head).await?;
                 exchange.note_user(access.user());
+            } else {
+                access = server.admit_anonymous(head);
             }
             exchange.at_work.let_in();
         }

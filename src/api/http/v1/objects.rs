@@ -101,7 +101,7 @@ async fn write(write: Write, mut call: Call<'_, '_>) -> Result<Response, Problem
         require(&call.access, READ, call.name)?;
     }
     let body = match write {
-        Write::Delete(_) => without_bom(call.exchange.body().await?)?,
+        Write::Delete(_) => without_bom(call.exchange.body::<Problem>().await?)?,
         _ => call.json_body().await?,
     };
     let guarantees = Guarantees { returns_object: call.parameters.returns_body, ..call.guarantees.clone() };

@@ -30,7 +30,7 @@ pub(super) async fn watch(call: Call<'_, '_>) -> Result<Response, Problem> {
         first: Some(watch.next().await?),
         watch,
         left: call.parameters.events.unwrap_or(usize::MAX),
-        rights: Rights { name: call.name.detached(), access: call.access, logins: call.exchange.server.logins.clone() },
+        rights: Rights { name: call.name.detached(), access: call.access },
         stopping: call.api.stopping.clone(),
     };
     Ok(events::stream(events))

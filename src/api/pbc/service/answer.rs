@@ -16,6 +16,7 @@ use crate::api::pbc::message::{DecodedRequest, Place, Reply};
 use crate::api::riak::job_error;
 use crate::domain::key::DEFAULT_TYPE;
 use crate::engine::{EngineError, Turn};
+use crate::security::NoAccess;
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::monitor::Sighting;
 use crate::support::telemetry::request::RequestInfo;
@@ -101,6 +102,9 @@ impl Service {
         self.catch_up().await;
         if state.login.is_some() {
             return Box::pin(login::answer(self, state, code, payload)).await;
+        }
+        if state.access.has_expired() {
+            return Err(NoAccess::Expired.into());
         }
         let code = self.served_code(code)?;
         let request = decode(&self.engine, code, payload, turn).await?;

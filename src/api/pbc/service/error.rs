@@ -33,7 +33,7 @@ pub(super) fn closes(refusal: &Refusal) -> bool {
         Refusal::Message(MessageError::NotARequest { .. } | MessageError::Malformed { .. })
             | Refusal::Defect(_)
             | Refusal::LoginFailed { is_last: true }
-            | Refusal::NoAccess(NoAccess::NoUser(_))
+            | Refusal::NoAccess(NoAccess::NoUser(_) | NoAccess::Expired)
             | Refusal::MapOperation(MapOpError::Malformed(_))
     ) || matches!(refusal, Refusal::NoAccess(NoAccess::Denied(denied)) if denied.ends_login())
 }

@@ -64,6 +64,5 @@ pub(super) fn check_job(
 ) -> Result<(), Refusal> {
     riak::check_job_or_search(access, job, search)?;
     let follows_links = job.phases.iter().any(|phase| matches!(phase.kind, PhaseKind::Link(_)));
-    // This also holds for connections from before security was switched on.
     if follows_links && service.asks_for_logins() { Err(Refusal::Links) } else { Ok(()) }
 }

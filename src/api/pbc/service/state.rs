@@ -3,13 +3,14 @@
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use crate::api::pbc::message::MessageError;
+use super::error;
 use crate::api::pbc::message::code::Code;
 use crate::api::pbc::message::map_op::{MapOpLayout, MapOpLayoutOption, MapOpOptions};
+use crate::api::pbc::message::{MessageError, Reply};
 use crate::api::riak::ServiceOptions;
 use crate::engine::Engine;
 use crate::search::Search;
-use crate::security::{Access, Logins};
+use crate::security::{Access, Logins, NoAccess};
 use crate::support::door::Caller;
 use crate::support::telemetry::refused;
 
@@ -49,7 +50,8 @@ impl Service {
     /// and log in by `deadline`. `has_certificate` says whether the server supports TLS.
     pub fn receive(&self, caller: Caller, has_certificate: bool, deadline: Instant) -> ClientState {
         let login = self.asks_for_logins().then_some((Login::Tls { has_certificate }, deadline));
-        ClientState { login, ..ClientState::new(caller) }
+        let access = self.logins.as_ref().map(Logins::anonymous).unwrap_or_default();
+        ClientState { login, access, ..ClientState::new(caller) }
     }
 
     /// Takes in what other servers have changed of properties and users. This comes before a connection or a request.
@@ -139,6 +141,11 @@ impl ClientState {
 
     pub(crate) fn user(&self) -> Option<&str> {
         self.access.user()
+    }
+
+    /// The last reply for a connection without a login, if security was enabled after the connection was opened.
+    pub(crate) fn expiry_reply(&self) -> Option<Reply> {
+        self.access.has_expired().then(|| error::reply(&NoAccess::Expired.into()))
     }
 
     /// Logs that the client has sent something which is no frame.

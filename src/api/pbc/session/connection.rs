@@ -302,8 +302,7 @@ impl<S: Stream> Connection<S> {
                 trace.show(|| self.service.sight(&self.state, frame.code, &frame.payload, true));
                 // A slow client can make a stream last long. Other connections must not wait for that.
                 drop((share, receipt));
-                self.stream(replies, &mut trace).await?;
-                return Ok(None);
+                return self.stream(replies, &mut trace).await;
             }
         };
         let error = reply.error_text();
@@ -343,12 +342,16 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Sends the replies of a stream when they are ready, several in one write if possible. If a reply can never be
-    /// sent, an error ends the stream.
-    async fn stream(&mut self, mut replies: Replies, trace: &mut AnsweredTrace) -> io::Result<()> {
+    /// sent, an error ends the stream. If the connection must end too, returns the reason.
+    async fn stream(&mut self, mut replies: Replies, trace: &mut AnsweredTrace) -> io::Result<Option<End>> {
         while let Some((reply, mut receipt)) = self.peer.attend(replies.recv()).await? {
+            if let Some(refusal) = self.state.expiry_reply() {
+                trace.fail(|| refusal.error_text().unwrap_or_default());
+                return self.push(refusal).map(|()| Some(End::Refused));
+            }
             if let Err(refusal) = self.peer.attend(settled(&mut receipt)).await? {
                 trace.fail(|| refusal.error_text().unwrap_or_default());
-                return self.push(refusal);
+                return self.push(refusal).map(|()| None);
             }
             if let Some(error) = reply.error_text() {
                 trace.fail(|| stream_failure(error));
@@ -361,7 +364,7 @@ impl<S: Stream> Connection<S> {
                 self.peer.write_all().await?;
             }
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Queues a small reply that depends on nothing.
