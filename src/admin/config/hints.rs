@@ -42,6 +42,8 @@ pub(super) fn for_syntax(text: &str, line: usize, message: &str) -> String {
         Some((key, value))
             if !value.contains(['"', '\'', '[']) && !value.is_empty() && value.parse::<toml::Value>().is_err() =>
         {
+            // The value of an unknown key may be a password.
+            let value = if is_known(key) || is_known(&format!("{SECTION}_{key}")) { value } else { "..." };
             format!("the value needs quotes: {} = {value:?}", key.escape_debug())
         }
         _ => format!("{message} (the file must be TOML)"),

@@ -31,6 +31,10 @@ pub(super) fn normalize(key: &str, value: Value, default: &Value, sources: &Sour
     if key.ends_with("_files") {
         return paths(value, sources);
     }
+    // No client sends a login from a URL, and commands and the log print these URLs.
+    if (has("endpoint") || has("endpoints")) && has_login(&value) {
+        return Err("the URL must not contain a user name or password".to_owned());
+    }
     let text = match (&value, default) {
         (Value::String(_, text), _) => text.clone(),
         (Value::Bool(_, false), Value::String(..)) if has("listen") => OFF.to_owned(),
@@ -63,6 +67,13 @@ pub(super) fn normalize(key: &str, value: Value, default: &Value, sources: &Sour
         Value::String(..) if has("listen") && text != "0" && parse_switch(text) == Ok(false) => OFF.into(),
         _ => text.into(),
     })
+}
+
+fn has_login(urls: &Value) -> bool {
+    match urls {
+        Value::Array(_, list) => list.iter().any(has_login),
+        url => url.as_str().is_some_and(|url| url.contains('@')),
+    }
 }
 
 /// Expands a list of paths, or a text with commas.

@@ -1,5 +1,7 @@
 //! The Cassandra cluster of the configuration: creates its tables, and opens the store.
 
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -27,7 +29,10 @@ use crate::support::tls::{TlsClient, TlsClientFiles};
 pub(super) async fn open_cassandra(settings: &Settings, serves: bool) -> Result<CassandraStore, ServerError> {
     let config = &settings.config;
     // The control socket is there.
-    std::fs::create_dir_all(&config.data_dir)
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(&config.data_dir)
         .map_err(|cause| ServerError::DataDir { data_dir: config.data_dir.clone(), cause })?;
     if !config.cassandra_replication.is_empty() {
         create_missing(settings).await?;

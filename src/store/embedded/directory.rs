@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use thiserror::Error;
@@ -147,13 +147,28 @@ pub(super) fn claim(dir: &Path, disk: &dyn Disk) -> Result<Claim, OpenError> {
     Ok(Claim { lock: lock(dir)?, format: read_format(dir)? })
 }
 
-/// Locks a directory until the result is dropped.
+/// Locks a data directory for writing until the result is dropped, and makes it private.
 ///
 /// # Errors
-/// When it is in use.
+/// When it is in use, or other users would keep their access.
 pub(super) fn lock(dir: &Path) -> Result<FileLock, OpenError> {
     let file = File::options().create(true).truncate(false).write(true).open(dir.join("LOCK"));
-    take_lock(dir, file, File::try_lock)
+    let lock = take_lock(dir, file, File::try_lock)?;
+    make_private(dir).map_err(|error| OpenError::Io { dir: dir.to_owned(), error })?;
+    Ok(lock)
+}
+
+/// Removes the access of users other than the owner and the group, which protects all files in the directory.
+fn make_private(dir: &Path) -> io::Result<()> {
+    const OTHERS: u32 = 0o007;
+    let mode = dir.metadata()?.permissions().mode();
+    if mode & OTHERS == 0 {
+        return Ok(());
+    }
+    fs::set_permissions(dir, fs::Permissions::from_mode(mode & !OTHERS)).map_err(|error| {
+        let advice = "make this user its owner, or use a new directory inside it";
+        io::Error::new(error.kind(), format!("all users can access it, and that cannot be changed ({error}): {advice}"))
+    })
 }
 
 /// The same for a reader, who changes nothing. Without the file of the lock, nobody uses the directory.

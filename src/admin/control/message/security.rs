@@ -8,10 +8,18 @@ use zeroize::Zeroize;
 /// The option whose value is secret.
 pub(in crate::admin::control) const PASSWORD: &str = "password";
 
+/// Stands for a password in output.
+pub(in crate::admin::control) const MASK: &str = "********";
+
 /// Whether the name of an option is that, or probably meant as that.
 pub(in crate::admin::control) fn resembles_password(name: &str) -> bool {
     let name = name.to_lowercase();
     ["pass", "pw", "pwd"].contains(&&*name) || strsim::damerau_levenshtein(&name, PASSWORD) <= 2
+}
+
+/// Whether a word names a password anywhere, as in `ldap_password=TEXT` or `password:TEXT`.
+pub(in crate::admin::control) fn mentions_password(word: &str) -> bool {
+    word.split(|c: char| !c.is_alphanumeric()).any(resembles_password)
 }
 
 /// The words of a command, as in `riak admin security`. A password among them is never logged, and is wiped from
@@ -40,7 +48,7 @@ impl Drop for SecurityWords {
 impl fmt::Debug for SecurityWords {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shown = |word: &String| match word.split_once('=') {
-            Some((name, _)) if resembles_password(name) => format!("{name}=…"),
+            Some((name, _)) if mentions_password(name) => format!("{name}=…"),
             _ => word.clone(),
         };
         f.debug_list().entries(self.0.iter().map(shown)).finish()

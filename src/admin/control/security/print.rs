@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::table::{listed, table};
+use crate::admin::control::message::security::{MASK, mentions_password};
 use crate::domain::printable::line;
 use crate::security::{Directory, Holder, Permission, Permissions, Refusal, Resource, Role, Source, User};
 use crate::support::erlang::print::string;
@@ -118,7 +119,9 @@ fn listed_permissions(permissions: Permissions) -> String {
 }
 
 fn options(options: &[(String, String)]) -> String {
-    let option = |(name, value): &(String, String)| format!("{{{},{}}}", text(name), text(value));
+    let option = |(name, value): &(String, String)| {
+        format!("{{{},{}}}", text(name), text(if mentions_password(name) { MASK } else { value }))
+    };
     format!("[{}]", options.iter().map(option).collect::<Vec<_>>().join(","))
 }
 

@@ -53,6 +53,13 @@ impl AnyMessage {
         Ok(Self { code, layout, fields: fields.map_err(|error| TextError(format!("{}: {error}", code.name())))? })
     }
 
+    /// Replaces the password of a login with a placeholder of fixed length.
+    pub(crate) fn mask_password(&mut self) {
+        if self.fields.has_field_by_name("password") {
+            self.fields.set_field_by_name("password", Value::Bytes(Bytes::from_static(b"********")));
+        }
+    }
+
     pub(crate) fn payload(&self) -> Bytes {
         self.fields.encode_to_vec().into()
     }
