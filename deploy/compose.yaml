@@ -14,6 +14,8 @@ services:
     # An archive recognizes its server by host name and data path. If you use one, set a name that is unique to this server.
     # hostname: ombak-1
     environment:
+      # Anyone who can reach the ports may read and write. To require logins, set OMBAK_SECURITY_FILE instead.
+      OMBAK_ALLOW_ANONYMOUS: "true"
       OMBAK_GRPC_ADVERTISED: 127.0.0.1:5678
       # To archive all writes, and to restore them automatically if the volume is lost, uncomment these settings.
       # OMBAK_ARCHIVE_URL: s3://my-bucket/ombak

@@ -1,5 +1,6 @@
 # Three servers over a Cassandra cluster that you already have. Name it in the ConfigMap.
 # No registry has the image: put it into yours, and name it in each line `image`.
+# Create the Secret ombak-security first. It needs the four files that the ConfigMap names.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -10,6 +11,11 @@ data:
   OMBAK_CASSANDRA_DATACENTER: dc1
   # Maps over gRPC need the embedded store.
   OMBAK_GRPC_LISTEN: "off"
+  OMBAK_SECURITY_FILE: /etc/ombak/security/commands
+  OMBAK_TLS_CERTIFICATE_FILE: /etc/ombak/security/server.pem
+  OMBAK_TLS_KEY_FILE: /etc/ombak/security/server-key.pem
+  OMBAK_METRICS_TOKEN_FILE: /etc/ombak/security/metrics-token
+  OMBAK_HTTPS_LISTEN: 0.0.0.0:8443
   OMBAK_METRICS_LISTEN: 0.0.0.0:8099
   # A pod that stops serves on until the Service sends it no more clients.
   OMBAK_SHUTDOWN_DELAY_MS: 5s
@@ -23,6 +29,7 @@ spec:
   ports:
     - {name: pbc, port: 8087}
     - {name: http, port: 8098}
+    - {name: https, port: 8443}
 ---
 # Only one program may create the tables. Until they exist, the servers exit and are started again.
 apiVersion: batch/v1
@@ -90,6 +97,7 @@ spec:
           ports:
             - {name: pbc, containerPort: 8087}
             - {name: http, containerPort: 8098}
+            - {name: https, containerPort: 8443}
             - {name: metrics, containerPort: 8099}
           # The server answers nothing until it has checked the cluster.
           startupProbe:
@@ -111,7 +119,10 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/ombak}
+            - {name: security, mountPath: /etc/ombak/security, readOnly: true}
       volumes:
+        - name: security
+          secret: {secretName: ombak-security}
         # It holds only the control socket. A server leases its identity from the cluster.
         - name: data
           emptyDir: {}

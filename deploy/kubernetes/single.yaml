@@ -1,10 +1,16 @@
 # One server with the embedded store.
 # No registry has the image: put it into yours, and name it in each line `image`.
+# Create the Secret ombak-security first. It needs the four files that the ConfigMap names.
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: ombak
 data:
+  OMBAK_SECURITY_FILE: /etc/ombak/security/commands
+  OMBAK_TLS_CERTIFICATE_FILE: /etc/ombak/security/server.pem
+  OMBAK_TLS_KEY_FILE: /etc/ombak/security/server-key.pem
+  OMBAK_METRICS_TOKEN_FILE: /etc/ombak/security/metrics-token
+  OMBAK_HTTPS_LISTEN: 0.0.0.0:8443
   OMBAK_METRICS_LISTEN: 0.0.0.0:8099
   OMBAK_GRPC_ADVERTISED: ombak:5678
   # To archive all writes, and to restore them automatically if the volume is lost, uncomment these settings.
@@ -23,6 +29,7 @@ spec:
   ports:
     - {name: pbc, port: 8087}
     - {name: http, port: 8098}
+    - {name: https, port: 8443}
     - {name: grpc, port: 5678}
 ---
 apiVersion: apps/v1
@@ -58,6 +65,7 @@ spec:
           ports:
             - {name: pbc, containerPort: 8087}
             - {name: http, containerPort: 8098}
+            - {name: https, containerPort: 8443}
             - {name: grpc, containerPort: 5678}
             - {name: metrics, containerPort: 8099}
           # The server answers nothing until it has read its log.
@@ -82,6 +90,10 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/ombak}
+            - {name: security, mountPath: /etc/ombak/security, readOnly: true}
+      volumes:
+        - name: security
+          secret: {secretName: ombak-security}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -61,7 +61,17 @@ http() { curl -sS --noproxy '*' "${@:2}" "http://127.0.0.2:$1"; }
 mkdir -m 755 "$work/schemas"
 echo set >"$work/schemas/carts.dt"
 echo map >"$work/schemas/maps.dt"
-configure "$work/schemas:/etc/riak/schemas"
+refusal() { configure "$@"; timeout 60 runc --root "$work/runc" run --bundle "$work/bundle" ombak 2>&1 </dev/null || echo "exit code $?"; }
+anonymous=OMBAK_ALLOW_ANONYMOUS=true
+expect "it refuses to start without security" "*$anonymous*exit code 1" "$(refusal)"
+echo 'buckets.default.allow_mult = true' >"$work/user.conf"
+expect "it refuses to ignore Riak's configuration" '*/etc/riak/user.conf*config convert*exit code 1' \
+    "$(refusal "$anonymous" "$work/user.conf:/etc/riak/user.conf")"
+# Docker creates mount points in the container's own layer, but runc creates them in the bundle.
+rm "$work/bundle/rootfs/etc/riak/user.conf"
+rm -r "$work/volume/data"
+
+configure "$anonymous" "$work/schemas:/etc/riak/schemas"
 began=${EPOCHREALTIME/[.,]/}
 start
 eventually ping_from_outside
@@ -72,10 +82,11 @@ expect "its health check passes" 'TRUE *' "$(inside "${health[@]}")"
 expect "it takes /etc/riak/schemas" '*carts is active*datatype: set*' "$(inside riak-admin bucket-type status carts)"
 inside riak-admin bucket-type create plain '{"props": {}}'
 expect "it has riak-admin and riak" 'plain has been activated*' "$(inside riak admin bucket-type activate plain)"
+expect "it refuses an unknown host name" '*http_hosts*' "$(http 8098/ping -H 'Host: rebind.example')"
 add_visit inside ombak
 stop
 
-configure
+configure "$anonymous"
 start
 eventually ping_from_outside
 expect_visits "it keeps a map across a restart" 1 inside ombak
@@ -100,7 +111,7 @@ dnsmasq --keep-in-foreground --conf-file=/dev/null --pid-file --no-resolv --no-h
 dns=$!
 configure "$work/"{nsswitch.conf:/etc/nsswitch.conf,resolv.conf:/etc/resolv.conf,hosts:/etc/hosts,openssl.cnf:/usr/lib/ssl/openssl.cnf} \
     "$work/"{tls:/tls,empty:/etc/ssl,tls/ca.pem:/etc/pki/tls/certs/ca-bundle.crt} \
-    OMBAK_TLS_CERTIFICATE_FILE=/tls/server.pem OMBAK_TLS_KEY_FILE=/tls/server-key.pem OMBAK_TLS_REQUIRED=false
+    OMBAK_TLS_CERTIFICATE_FILE=/tls/server.pem OMBAK_TLS_KEY_FILE=/tls/server-key.pem OMBAK_TLS_REQUIRED=false "$anonymous"
 start
 eventually ping_from_outside
 expect "names resolve by /etc/hosts" pong "$(inside ombak ping --host in-hosts:8087)"
@@ -136,7 +147,13 @@ query() { # manifest filter
         jq -r ".[] | $2"
 }
 variables_of() { query "$1" 'select(.kind == "ConfigMap").data | to_entries[] | "\(.key)=\(.value)"'; }
-configure "${variables[@]}"
+mkdir -m 755 "$work/secret"
+cp "$work"/tls/server{,-key}.pem "$work/secret"
+echo 0123456789abcdef >"$work/secret/metrics-token"
+printf '%s\n' 'add-user app password=secret' 'add-source all 0.0.0.0/0 password' enable >"$work/secret/commands"
+chmod a+r "$work"/secret/*
+secret=$work/secret:/etc/ombak/security
+configure "${variables[@]}" "$secret"
 start
 eventually ping_from_outside
 for manifest in single cassandra; do
@@ -150,9 +167,10 @@ install -d -g 65532 -m 2775 "$work/volume"
 for manifest in single cassandra; do
     # There is no Cassandra here, and the probes are the same over both stores.
     mapfile -t variables < <(variables_of "$manifest" | grep -v 'STORE\|CASSANDRA\|DELAY')
-    configure "${variables[@]}"
+    configure "${variables[@]}" "$secret"
     start
-    eventually ping_from_outside
+    eventually inside "${health[@]}"
+    expect "$manifest.yaml requires a login" 401 "$(curl -sk --noproxy '*' -o /dev/null -w '%{http_code}' https://127.0.0.2:8443/ping)"
     # shellcheck disable=SC2016 # these are variables of jq
     probes=$(query "$manifest" '.spec.template.spec.containers[]? | .ports as $ports | .. | .httpGet? // empty
         | .port as $name | "\($ports[] | select(.name == $name).containerPort)\(.path)"')

@@ -25,7 +25,8 @@ use crate::support::{Server, ombak, text, unconfigured};
 
 /// Released examples that deliberately no longer work as shown. Each entry has a part of the example, and the sentence
 /// in `docs/operating/upgrading.md` that describes the difference.
-const DELIBERATE_DIFFERENCES: &[(&str, &str)] = &[];
+const DELIBERATE_DIFFERENCES: &[(&str, &str)] =
+    &[("check_crl = on", "`ombak config convert` exits with status 3 if a setting needs manual conversion")];
 
 /// Begins commands that are not run here. `tests/suites/grpc/run.sh` runs those of `grpcurl`.
 /// `.ci/run` builds, and runs the scripts, with arguments of its own. `tests/long.sh` builds a release with PGO.

@@ -21,7 +21,7 @@ pub(crate) enum ConfigSubcommand {
     /// Convert a riak.conf to ombak.toml format and print the result
     ///
     /// Settings that were not converted are listed in comments at the end of the output. Settings that need your
-    /// attention are also reported on standard error.
+    /// attention are also reported on standard error. The exit code is 3 if you must convert a setting yourself.
     #[command(after_help = "Examples:\n  ombak config convert /etc/riak/riak.conf > ombak.toml")]
     Convert(ConvertArgs),
 }

@@ -104,7 +104,7 @@ config_keys! {
          With \"*\", any website can access the data if a visitor's browser can reach this server.";
     #[serde(deserialize_with = "deserialize_addresses")]
     http_hosts: Vec<String> = Vec::new(),
-        "List of additional host names accepted in the Host header when an HTTP listener is bound to a loopback address. IP addresses and names without dots are always accepted. \"*\" accepts any name.";
+        "List of additional host names accepted in the Host header. IP addresses and names without dots are always accepted. \"*\" accepts any name, and so does a non-loopback listener while security is enabled.";
     http_active_content: bool = false,
         "Whether browsers may run HTML pages and scripts that are stored as object values.";
     http_headers_max: usize = 1000,
@@ -342,6 +342,8 @@ config_keys! {
 
     pbc_preview_listen: String = "off".to_owned(),
         "Address (HOST:PORT) of an additional Protocol Buffers listener, or \"off\". This listener decodes every MapOp with the preview layout (adds = 1, removes = 2, updates = 3).";
+    allow_anonymous: bool = true,
+        "Whether security may be off. If false, as in the container image, the server refuses to start without security, and refuses `ombak security disable`.";
     #[serde(deserialize_with = "deserialize_addresses")]
     trusted_proxies: Vec<String> = Vec::new(),
         "List of proxy addresses or networks that are trusted to report the client's address, using the Forwarded header, the X-Forwarded-For header or the PROXY protocol.";
@@ -356,6 +358,8 @@ config_keys! {
          keyed by bucket type name. Each value in the table is either a data type or a table of properties.";
     bucket_types_dir: PathBuf = PathBuf::new(),
         "Directory of NAME.dt files that declare additional bucket types. Each file contains a data type name or JSON properties.";
+    refused_riak_config_dir: PathBuf = PathBuf::new(),
+        "If this directory contains Riak's configuration files or startup scripts, the server refuses to start instead of ignoring them. The container image sets this to /etc/riak.";
     list_keys_enabled: bool = true,
         "Whether to allow non-streaming key listings (keys=true in Riak's HTTP API).";
     expire_after_ms_default: u64 = 0,

@@ -19,8 +19,8 @@ pub const FILE_NAME_DEFAULT: &str = "ombak.toml";
 /// The prefix of all environment variables that set keys.
 pub const ENV_PREFIX: &str = "OMBAK_";
 
-/// The variable that names the file. It is no key.
-const FILE_VARIABLE: &str = "OMBAK_CONFIG";
+/// The variable that names the file. It is no key. An empty value only keeps commands from reading the installed file.
+pub(super) const FILE_VARIABLE: &str = "OMBAK_CONFIG";
 
 /// The sources of all layers above the defaults.
 #[derive(Debug, Default)]
@@ -115,17 +115,22 @@ impl Layer {
     }
 }
 
-pub(super) fn file_layer(sources: &Sources) -> Result<Layer, ConfigError> {
+/// Reads the file that is named, or the one in the current directory if there is one.
+pub(super) fn file_layer(sources: &Sources) -> Result<Option<Layer>, ConfigError> {
     let path = match sources.file.as_deref().or(sources.variable(FILE_VARIABLE).map(Path::new)) {
         Some(path) => path.to_str().and_then(|path| sources.expand_path(path).ok()).map_or(path.into(), PathBuf::from),
         None => {
             let path = sources.current_dir.join(FILE_NAME_DEFAULT);
             if !path.exists() {
-                return Ok(Layer::empty(LayerSource::File(path)));
+                return Ok(None);
             }
             path
         }
     };
+    read_layer(path).map(Some)
+}
+
+pub(super) fn read_layer(path: PathBuf) -> Result<Layer, ConfigError> {
     match text_file::read(&path) {
         Ok(text) => text_layer(path, &text),
         Err(cause) => Err(ConfigError::FileUnreadable { path, cause }),

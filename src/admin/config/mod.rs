@@ -10,6 +10,7 @@ mod defaults;
 mod error;
 mod group;
 mod hints;
+mod installed;
 mod keys;
 mod layers;
 mod normalize;
@@ -25,16 +26,17 @@ use serde::de::DeserializeOwned;
 
 use self::check::{check, check_extra};
 use self::keys::{EXTRA_KEY_DOCS, KEY_DOCS, SECTION, all_key_docs};
-use self::layers::{Layer, env_layer, file_layer, flag_layer, text_layer, to_dict};
+use self::layers::{Layer, LayerSource, env_layer, file_layer, flag_layer, text_layer, to_dict};
 use self::normalize::normalize;
 
 pub(crate) use self::archive::{ArchiveUrl, parse_history};
 pub(crate) use self::bucket_types::{Declaration, declarations, with_durations_in_ms};
 pub use self::error::{ConfigError, Origin};
 pub(crate) use self::group::parse_partitions;
+pub(crate) use self::installed::check_service_user;
 pub use self::keys::{Config, ExtraConfig, key_docs};
 pub use self::layers::{ENV_PREFIX, FILE_NAME_DEFAULT, Flags, Sources};
-pub(crate) use self::riak::convert_riak_conf;
+pub(crate) use self::riak::{check_companions, convert_riak_conf};
 pub use self::values::{
     ConditionScope, DeleteMode, Durability, LogFormat, MapOpLayout, OFF, PasswordHash, Replicas, StoreKind,
     WritingDatacenters, keyspace_by_n_val,
@@ -60,6 +62,8 @@ pub struct Settings {
     pub effective: Effective,
     /// The other keys.
     pub extra: ExtraConfig,
+    /// Whether a configuration file was read.
+    pub(crate) has_file: bool,
 }
 
 /// Does the same as [`Settings::load`], but leaves out the values of [`ExtraConfig`].
@@ -76,16 +80,18 @@ impl Settings {
     /// # Errors
     /// When a file cannot be read, a key is unknown, or a value has the wrong type or is out of range.
     pub fn load(sources: &Sources) -> Result<Self, ConfigError> {
-        Self::load_with(sources, None)
+        let (file, env, flags) = (file_layer(sources)?, env_layer(sources)?, flag_layer(&sources.flags)?);
+        Self::of_layers(file.into_iter().chain([env, flags]), sources)
     }
 
-    /// Like [`Self::load`], with the value of `--pbc-preview`. [`Flags`] is public and cannot gain a field for it.
+    /// Like [`Self::load`], for a command. This also finds the installed file, and takes the value of `--pbc-preview`.
     pub(crate) fn load_with(sources: &Sources, pbc_preview_listen: Option<String>) -> Result<Self, ConfigError> {
-        let (file, env, mut flags) = (file_layer(sources)?, env_layer(sources)?, flag_layer(&sources.flags)?);
+        let (env, mut flags) = (env_layer(sources)?, flag_layer(&sources.flags)?);
+        let file = installed::file_layer(sources, [&flags, &env])?;
         if let Some(address) = pbc_preview_listen {
             flags.values.insert("pbc_preview_listen".to_owned(), address.into());
         }
-        Self::of_layers([file, env, flags], sources)
+        Self::of_layers(file.into_iter().chain([env, flags]), sources)
     }
 
     /// The text of a file over some defaults, without the environment.
@@ -98,8 +104,9 @@ impl Settings {
     fn of_layers(layers: impl IntoIterator<Item = Layer>, sources: &Sources) -> Result<Self, ConfigError> {
         let defaults = Layer::defaults();
         let mut origins: Vec<_> = KEY_DOCS.iter().map(|(key, _)| (*key, Origin::Default)).collect();
-        let mut values = Dict::new();
+        let (mut values, mut has_file) = (Dict::new(), false);
         for layer in layers {
+            has_file |= matches!(layer.source, LayerSource::File(_));
             for (key, value) in layer.values {
                 let origin = layer.source.origin(&key);
                 let Some((known, _)) = Self::key_docs().chain(DEPRECATED_KEYS).find(|(known, _)| *known == key) else {
@@ -129,7 +136,7 @@ impl Settings {
         check_extra(&extra).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
         archive::check(&config, &extra).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
         group::check(&config, &extra).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
-        Ok(Self { effective: Effective { config, origins }, extra })
+        Ok(Self { effective: Effective { config, origins }, extra, has_file })
     }
 
     /// Every key with its meaning, in the order in which they are shown.
@@ -150,7 +157,7 @@ impl Settings {
 
 impl From<Effective> for Settings {
     fn from(effective: Effective) -> Self {
-        Self { effective, extra: ExtraConfig::default() }
+        Self { effective, extra: ExtraConfig::default(), has_file: false }
     }
 }
 

@@ -10,7 +10,7 @@ use clap::{ArgGroup, Args};
 use super::directory::{check_owner, failed};
 use super::terminal;
 use crate::admin::cli::{CliError, Outcome};
-use crate::admin::config::{Config, Settings, StoreKind, parse_history, parse_partitions};
+use crate::admin::config::{Config, Settings, StoreKind, check_service_user, parse_history, parse_partitions};
 use crate::admin::server::archive::storage;
 use crate::admin::server::restore::{MapChoice, Purpose, Restore, Restored, ahead_of_clock, block_bytes_max};
 use crate::backup::archive::{Choice, Moment, Plan};
@@ -49,6 +49,7 @@ impl RestoreArgs {
         let (config, how) = (&settings.config, "--without-atomix-maps leaves them out");
         let maps = MapChoice { is_left_out: self.without_atomix_maps, how, only: self.kept_partitions(config)? };
         if config.store == StoreKind::Embedded && !self.verify {
+            check_service_user(settings).map_err(failed)?;
             check_owner(&config.data_dir)?;
         }
         let (restored, outcome) = match (&self.from, &self.from_archive) {
@@ -62,7 +63,7 @@ impl RestoreArgs {
                     .run(settings)
                     .await
                     .map_err(failed)?;
-                let text = format!("The dump is restored\n{}", restored.summary);
+                let text = format!("The dump is restored into {}\n{}", destination(config), restored.summary);
                 (restored, Outcome::done(text))
             }
             (None, Some(url)) => self.restore_archive(url, maps, settings).await?,
@@ -92,9 +93,11 @@ impl RestoreArgs {
         let restored = restored.run(settings).await.map_err(failed)?;
         let (name, until) = (plan.history().name(), restored.until.unwrap_or_default().time);
         let mut text = format!(
-            "The history {name} is restored, with its writes up to {until}\nbase: {}\nwrites after the base: {}\n",
+            "The history {name} is restored, with its writes up to {until}\nbase: {}\nwrites after the base: {}\n\
+             restored into {}\n",
             plan.base_time(),
-            of_log.position()
+            of_log.position(),
+            destination(&settings.config)
         );
         if self.at.is_none() && !plan.has_clean_end {
             text += "The archive shows no clean stop, so the server may have accepted later writes\n";
@@ -133,6 +136,14 @@ impl RestoreArgs {
         };
         let numbers = numbers.map_err(|reason| CliError::Argument { argument: "--only-partitions", reason })?;
         Ok(Some(numbers.into_iter().collect()))
+    }
+}
+
+fn destination(config: &Config) -> String {
+    let dir = std::path::absolute(&config.data_dir).unwrap_or_else(|_| config.data_dir.clone());
+    match config.store {
+        StoreKind::Embedded => format!("the data directory {}", dir.display()),
+        StoreKind::Cassandra => format!("the keyspace {}", config.cassandra_keyspace),
     }
 }
 

@@ -25,7 +25,7 @@ pub(super) struct Arguments {
     /// Data directory, which contains the store and the control socket [default: ./ombak-data]
     #[arg(long, value_name = "DIR", global = true, help_heading = "Global options")]
     data_dir: Option<PathBuf>,
-    /// Configuration file [default: the file in OMBAK_CONFIG, otherwise ./ombak.toml if it exists]
+    /// Configuration file [default: the file in OMBAK_CONFIG, otherwise ./ombak.toml or /etc/ombak/ombak.toml]
     #[arg(long, value_name = "FILE", global = true, help_heading = "Global options")]
     config: Option<PathBuf>,
     #[command(subcommand)]
@@ -34,7 +34,7 @@ pub(super) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run the server in the foreground
+    /// Run the server in the foreground. Exits with 78 if a listen address is in use
     Serve(ServeCommand),
     /// Shut down the server gracefully and wait for it to exit. Exits with 3 if the archive lacks writes
     Stop,
@@ -214,6 +214,9 @@ impl Arguments {
             Command::Config(ConfigSubcommand::Check) => {
                 let settings = self.settings()?;
                 wait(check_config(&settings))?.iter().for_each(cli::warn);
+                if !settings.has_file {
+                    cli::warn("no configuration file was read, so only variables, flags and defaults were checked");
+                }
                 let outcome = ConfigCommand::Check.outcome(&settings)?;
                 if is_riak { riak_output::chkconfig(outcome) } else { outcome }
             }
@@ -248,7 +251,7 @@ impl Arguments {
             Command::Repair => maintenance::repair(&config()?)?,
             Command::Compact => wait(maintenance::compact(&config()?))?,
             Command::Pbc(PbcCommand::Encode(args)) => pbc::encode(args)?,
-            Command::Pbc(PbcCommand::Decode { file, layout, output }) => pbc::decode(file.as_deref(), layout, output)?,
+            Command::Pbc(PbcCommand::Decode(args)) => pbc::decode(args)?,
             Command::Pbc(PbcCommand::Call(args)) => wait(pbc::call(args, &self.settings()?))?,
             Command::Pbc(PbcCommand::Describe { name, layout }) => pbc::list(name.as_deref(), layout)?,
             Command::Monitor(args) => wait(monitor::run(args, &data_dir()?))?,

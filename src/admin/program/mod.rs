@@ -7,6 +7,7 @@ mod logging;
 mod serve;
 
 use std::error::Error;
+use std::io::ErrorKind;
 use std::iter::successors;
 use std::process::ExitCode;
 
@@ -14,9 +15,14 @@ use clap::FromArgMatches;
 
 use self::command::Arguments;
 use crate::admin::cli::{self, CliError};
+use crate::admin::server::{ServerError, StartError};
 use crate::support::telemetry::log_queue;
 
 pub use self::command::definition;
+
+/// The exit code after which systemd does not restart the server. A retry would take over the ports of another
+/// service, such as Riak, as soon as that service restarts.
+const ADDRESS_IN_USE: u8 = 78;
 
 /// Runs the command of this process. `before_serving` is told the memory of the store in bytes, before a server starts.
 pub fn run(before_serving: fn(u64)) -> ExitCode {
@@ -26,7 +32,12 @@ pub fn run(before_serving: fn(u64)) -> ExitCode {
     let code = exit_code(before_serving).unwrap_or_else(|error| {
         let causes: Vec<_> = successors(Some(&*error), |&error| error.source()).map(ToString::to_string).collect();
         cli::warn(causes.join(": "));
-        error.downcast_ref().map_or(1, CliError::exit_code)
+        match error.downcast_ref() {
+            Some(StartError::Server(ServerError::Listen { cause, .. })) if cause.kind() == ErrorKind::AddrInUse => {
+                ADDRESS_IN_USE
+            }
+            _ => error.downcast_ref().map_or(1, CliError::exit_code),
+        }
     });
     log_queue::flush();
     ExitCode::from(code)

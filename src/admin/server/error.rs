@@ -94,6 +94,17 @@ pub enum ServerError {
         /// What is wrong with it.
         cause: io::Error,
     },
+    /// The server is installed in a way that would ignore settings or lose data.
+    #[error("{0}")]
+    Installation(String),
+    /// Security is off, and `allow_anonymous` is false.
+    #[error(
+        "security is off, so anyone who can reach the ports could read and delete all data. To require logins, set \
+         OMBAK_SECURITY_FILE to a file of commands that include `enable`. To allow access without a login, set \
+         OMBAK_ALLOW_ANONYMOUS=true. If the store already has users, start once with that variable and run `ombak \
+         security enable`"
+    )]
+    Anonymous,
     /// The server cannot listen on an address.
     #[error("cannot listen on {address}: {cause}")]
     Listen {

@@ -2,7 +2,7 @@
 
 use std::fs::DirBuilder;
 use std::net::SocketAddr;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -88,9 +88,20 @@ impl Guard {
         store: Arc<dyn StoreBase>,
     ) -> Result<Self, ServerError> {
         let config = &settings.config;
-        let GuardFiles { tls, hangup, metrics_token, commands } = files;
+        let GuardFiles { tls, hangup, metrics_token, mut commands } = files;
         let is_fenced = store.abilities().enter().is_err();
         let security = load_security(config, store).await?;
+        if !settings.extra.allow_anonymous {
+            // A file without `enable` must store nothing, because the corrected file would no longer be read.
+            let draft = security.draft();
+            if !is_fenced {
+                commands = run_security_file(config, &draft, commands).await?.0;
+            }
+            if !draft.is_enabled() {
+                return Err(ServerError::Anonymous);
+            }
+            security.require();
+        }
         let warnings = match is_fenced && security.is_new() && named(&config.security_file).is_some() {
             true => vec![
                 "security is off: the primary has no users to replicate, and a standby does not apply security_file. \
@@ -181,17 +192,10 @@ pub(super) fn hide_memory() {
     }
 }
 
-/// Makes a new data directory that only its owner can read. Logs a warning if others can read an existing one.
+/// Creates a missing data directory that only its owner can read. The embedded store restricts an existing one.
 pub(super) fn check_data_dir(path: &Path) {
     // If this fails, the store fails later and reports the reason.
     let _ = DirBuilder::new().recursive(true).mode(0o700).create(path);
-    if path.metadata().is_ok_and(|metadata| metadata.is_dir() && metadata.mode() & 0o007 != 0) {
-        let path = path.display();
-        tracing::warn!(
-            target: "ombak::server::guard",
-            "other users can access the data directory: run `chmod o-rwx {path}` to restrict access"
-        );
-    }
 }
 
 fn failed(config: &Config, cause: crate::security::SecurityError) -> ServerError {

@@ -4,7 +4,7 @@ use super::{Site, wait_for_status};
 use crate::archives::*;
 use crate::company::{noise, put_bytes};
 use crate::dumps::{expect_refusal, succeeded};
-use crate::support::{Server, after_shell, serve, wait_until};
+use crate::support::wait_until;
 
 impl Site {
     /// Leaves an empty mount point.
@@ -67,18 +67,6 @@ fn a_new_archive_url_is_created_and_leaves_a_gap_only_in_the_old_archive() {
     // A lost segment next to the gap is still damage.
     std::fs::remove_file(last_segment).unwrap();
     assert_eq!(site.archive(&["verify"]).status.code(), Some(3));
-}
-
-#[test]
-fn only_a_systemd_service_warns_about_an_archive_in_tmp() {
-    for (pid, count) in [("$$", 1), ("$PPID", 0)] {
-        let dir = tempfile::tempdir_in("/tmp").unwrap();
-        let data = dir.path().join("data");
-        let mut command = after_shell(&format!("export INVOCATION_ID=1 SYSTEMD_EXEC_PID={pid}"), &serve(&data));
-        command.env("OMBAK_ARCHIVE_URL", format!("file://{}/archive", dir.path().display()));
-        let mut server = Server::try_spawn(command, &data, &dir.path().join("log")).unwrap();
-        assert_eq!(server.warnings().iter().filter(|line| line.contains("PrivateTmp")).count(), count);
-    }
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod certificates;
 mod configuration;
+mod installation;
 mod riak_conf;
 mod secrets;
 

@@ -1,6 +1,6 @@
 //! `ombak config convert`
 
-use super::{FORMS, Folder};
+use super::{FORMS, Folder, expect_cause};
 use crate::support::{ombak, text};
 
 const RIAK_CONF: &str = include_str!("../../fixtures/riak.conf");
@@ -11,7 +11,8 @@ fn convert(riak_conf: impl AsRef<[u8]>) -> Result<(String, String), String> {
     folder.write("riak.conf", riak_conf);
     folder.write("ombak.toml", "this is not read");
     let output = ombak().current_dir(&folder.0).args(["config", "convert", "riak.conf"]).output().unwrap();
-    if !output.status.success() {
+    let is_incomplete = text(&output.stderr).contains("not converted: ");
+    if output.status.code() != Some(if is_incomplete { 3 } else { 0 }) {
         assert!(output.status.code() == Some(1) && output.stdout.is_empty(), "{output:?}");
         return Err(text(&output.stderr));
     }
@@ -32,12 +33,12 @@ fn each_setting_is_converted_or_named_in_every_form_of_the_file() {
     }
     let (toml, warnings) = clean.unwrap();
     let expected = r#"
-        data_dir = "./data-ombak"
         store = "embedded"
         pbc_listen = ["127.0.0.1:8087", "[::1]:8087"]
         http_listen = "127.0.0.1:8098"
         tls_ca_file = "./etc/ca.pem"
         node_name = "riak@10.0.0.7"
+        map_op_layout = "released"
         ring_size = 128
         list_buckets_enabled = false
         object_size_bytes_max = "500MB"
@@ -134,6 +135,17 @@ fn no_meaning_changes_without_a_warning() {
         ("listener.http.a = 127.0.0.1:1", r#"http_listen = "127.0.0.1:1""#, "no listener.protobuf"),
         ("object.size.maximum = 1GB", "object_size_bytes_max = 1073741821", "lowered to 1073741821 bytes"),
         ("listener.https.a = 127.0.0.1:1", r#"http_listen = "off""#, "not converted: listener.https.a"),
+        ("platform_data_dir = /var/lib/riak", r#"data_dir = "/var/lib/ombak/data""#, ""),
+        ("platform_data_dir = /mnt/riak", r#"data_dir = "/var/lib/ombak/data""#, "ReadWritePaths"),
+        ("javascript.map_pool_size = 8", "mapreduce_javascript = true", "JavaScript jobs"),
+        ("javascript.maximum_heap_size = 8MB\njavascript.hook_pool_size = 0", "mapreduce_javascript = true", "jobs"),
+        ("javascript.map_pool_size = 0\njavascript.reduce_pool_size = 0", "mapreduce_javascript = false", ""),
+        (
+            "javascript.map_pool_size = 8\ncluster.job.riak_kv.map_reduce_js = disabled",
+            "mapreduce_javascript = false",
+            "",
+        ),
+        ("tictacaae_active = active", r#"map_op_layout = "released""#, "501"),
         ("ring_size = 8\nbitcask.expiry = 0s", "ring_size = 8", ""),
         ("delete_mode = keep", r#"delete_mode = "keep""#, ""),
         ("delete_mode = 500", "delete_mode = 500", ""),
@@ -152,7 +164,8 @@ fn no_meaning_changes_without_a_warning() {
 fn another_kind_of_file_is_refused() {
     for (file, reason) in [
         ("## nothing\n", "riak.conf: the file has no settings"),
-        ("%% advanced.config\n[{riak_kv, []}].", "riak.conf: line 1 is neither KEY = VALUE"),
+        ("%% advanced.config\n[{riak_kv, []}].", "riak.conf: this is a file of Erlang terms"),
+        ("[ {riak_kv, [{delete_mode, hush}]}].", "delete_mode as delete_mode"),
         ("ring_size = 8\ndistributed_cookie: hush", "line 2 is neither"),
         ("\nring_size = # 8", "line 2: `ring_size` has no value"),
     ] {
@@ -160,4 +173,30 @@ fn another_kind_of_file_is_refused() {
         assert!(error.contains(reason) && !error.contains("hush"), "{error}");
     }
     assert!(Folder::new().run("config convert none", &[]).unwrap_err().contains("cannot read none"));
+}
+
+#[test]
+fn files_that_override_riak_conf_are_not_passed_over() {
+    let allow_mult = "[{riak_core, [{default_bucket_props, [{allow_mult, true}]}]}].";
+    let beside = |name: &str, content: &str| {
+        let folder = Folder::new();
+        folder.write("riak/riak.conf", "ring_size = 8");
+        folder.write(&format!("riak/{name}"), content);
+        folder.run("config convert riak/riak.conf", &[])
+    };
+    for (name, content, cause) in [
+        ("advanced.config", allow_mult, "default_bucket_props as buckets.default.NAME"),
+        (
+            "advanced.config",
+            "[{bitcask, [{data_root, \"100%\"}, { 'expiry_secs'\n, 9}]}].",
+            "expiry_secs as bitcask.expiry",
+        ),
+        ("app.config", "[].", "Riak ignores it, because riak/app.config exists"),
+        ("app.config", allow_mult, "default_bucket_props as buckets.default.NAME"),
+        ("user.conf", "buckets.default.allow_mult = true", "cat riak/riak.conf riak/user.conf"),
+    ] {
+        expect_cause(beside(name, content), cause);
+    }
+    let harmless = "% {delete_mode, keep}\n[{riak_repl, [{data_root, \"/var/lib/riak/riak_repl/\"}]}].";
+    assert!(beside("advanced.config", harmless).unwrap().contains("ring_size = 8"));
 }

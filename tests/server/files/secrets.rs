@@ -2,7 +2,7 @@
 
 use super::certificates::{config, pki};
 use super::{FORMS, Folder, expect_cause, powershell, windows};
-use crate::support::http_get;
+use crate::support::{frame, http_get, text};
 
 const TOKEN: &str = "0123456789abcdef";
 
@@ -91,5 +91,50 @@ fn commands_that_do_less_than_they_seem_are_named_by_the_start_and_the_check() {
             assert!(warnings.iter().zip(expected).all(|(found, text)| found.contains(text)), "{warnings:?}");
         }
         assert!(!server.log().contains("hunter2"));
+    }
+}
+
+#[test]
+fn a_decoded_login_shows_its_password_only_on_request() {
+    let folder = Folder::new();
+    folder.write("frames", frame(253, b"\x0a\x03ann\x12\x07hunter2"));
+    for flags in ["", "--json"] {
+        let masked = folder.run(&format!("pbc decode frames {flags}"), &[]).unwrap();
+        assert!(
+            masked.contains("\"ann\"") && masked.contains("\"********\"") && !masked.contains("hunter2"),
+            "{masked}"
+        );
+        let shown = folder.run(&format!("pbc decode frames {flags} --show-passwords"), &[]);
+        assert_eq!(shown.unwrap(), masked.replace("********", "hunter2"));
+    }
+}
+
+#[test]
+fn a_misplaced_password_is_not_printed() {
+    let folder = Folder::new();
+    let server = folder.serve("");
+    for (command, expected) in [
+        ("add-user a pasword=hunter2", "********"),
+        ("add-user b password= hunter2", "Invalid option"),
+        ("add-user b password:hunter2", "Invalid option"),
+        ("add-group g pw=hunter2", "********"),
+        ("add-source all 127.0.0.1/32 ldap bind_password=hunter2", "added"),
+        ("print-users", "********"),
+        ("print-sources", "********"),
+    ] {
+        let output = server.ombak(&["security"].into_iter().chain(command.split(' ')).collect::<Vec<_>>());
+        let printed = text(&output.stdout) + &text(&output.stderr);
+        assert!(printed.contains(expected) && !printed.contains("hunter2"), "{command}: {printed}");
+    }
+    assert!(!server.log().contains("hunter2"));
+    for (config, cause) in [
+        ("otlp_endpoint = 'http://u:hunter2@127.0.0.1:1'", "user name or password"),
+        ("archive_s3_endpoint = 'http://u:hunter2@127.0.0.1:1'", "user name or password"),
+        ("group_etcd_endpoints = ['http://u:hunter2@127.0.0.1:1']", "user name or password"),
+        ("cassandra_password = hunter2", "needs quotes"),
+    ] {
+        folder.write("ombak.toml", config);
+        let error = folder.run("config show", &[]).unwrap_err();
+        assert!(error.contains(cause) && !error.contains("hunter2"), "{error}");
     }
 }

@@ -31,7 +31,7 @@ async fn a_port_in_use_is_one_clear_line() {
     let dir = tempfile::tempdir().unwrap();
     let address = server.grpc.unwrap().to_string();
     let output = serve(&dir.path().join("data")).args(["--grpc", &address]).output().unwrap();
-    assert_eq!(output.status.code(), Some(1));
+    assert_eq!(output.status.code(), Some(78));
     let errors = String::from_utf8(output.stderr).unwrap();
     let lines: Vec<_> = errors.lines().filter(|line| !line.contains(" INFO ")).collect();
     assert_eq!(lines.len(), 1, "{errors}");

@@ -1,5 +1,6 @@
 //! Logins over all front ends: behind proxies, in the log, and after changes of their users.
 
+mod anonymous;
 mod commands;
 mod lifetime;
 mod log;

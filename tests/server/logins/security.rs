@@ -2,7 +2,6 @@
 //! `tests/suites/security` compares the results with those recorded from Riak.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use super::Secured;
@@ -118,16 +117,6 @@ fn what_leaves_a_server_open_is_warned_of_once() {
     let warnings = server.warnings();
     let [line] = &warnings[..] else { panic!("not one line: {warnings:#?}") };
     assert!(line.contains("`ombak security add-user` and `ombak security enable`"), "{line}");
-
-    let dir = tempfile::tempdir().unwrap();
-    let data = dir.path().join("data");
-    let command = serve(&data);
-    fs::create_dir(&data).unwrap();
-    fs::set_permissions(&data, fs::Permissions::from_mode(0o755)).unwrap();
-    let mut server = Server::try_spawn(command, &data, &data.with_extension("log")).unwrap();
-    let warnings = server.warnings();
-    let [line] = &warnings[..] else { panic!("not one line: {warnings:#?}") };
-    assert!(line.contains("`chmod o-rwx "), "{line}");
 }
 
 #[test]

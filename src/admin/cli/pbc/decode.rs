@@ -7,7 +7,7 @@ use std::path::Path;
 use bytes::BytesMut;
 use tokio_util::codec::Decoder;
 
-use super::{LayoutArgs, OutputArgs};
+use super::DecodeArgs;
 use crate::admin::cli::outcome::FAILED;
 use crate::admin::cli::output::warn;
 use crate::admin::cli::{CliError, Outcome};
@@ -16,8 +16,9 @@ use crate::api::pbc::frame::{self, FrameCodec, HEADER_BYTES};
 use crate::api::pbc::message::text::AnyMessage;
 
 /// Prints each message when it has arrived. It goes on behind a damaged one, as long as the frames can be found.
-pub(crate) fn decode(file: Option<&Path>, layout: &LayoutArgs, output: &OutputArgs) -> Result<Outcome, CliError> {
-    let file = file.filter(|file| *file != Path::new("-"));
+pub(crate) fn decode(args: &DecodeArgs) -> Result<Outcome, CliError> {
+    let DecodeArgs { file, layout, output, show_passwords } = args;
+    let file = file.as_deref().filter(|file| *file != Path::new("-"));
     let unreadable = |cause: io::Error| match file {
         Some(file) => CliError::failed(format!("cannot read {}: {cause}", file.display())),
         None => CliError::Stdin { cause },
@@ -32,8 +33,15 @@ pub(crate) fn decode(file: Option<&Path>, layout: &LayoutArgs, output: &OutputAr
     loop {
         while let Some(frame) = codec.decode(&mut buffer).map_err(|error| damage(offset, error.to_string()))? {
             match AnyMessage::decode(frame.code, &frame.payload, layout) {
-                Ok(message) if !output.print(&message)? => return Ok(outcome),
-                Ok(message) => layout = message.layout,
+                Ok(mut message) => {
+                    if !show_passwords {
+                        message.mask_password();
+                    }
+                    if !output.print(&message)? {
+                        return Ok(outcome);
+                    }
+                    layout = message.layout;
+                }
                 Err(error) => {
                     warn(damage(offset, error.to_string()));
                     outcome.exit_code = FAILED;

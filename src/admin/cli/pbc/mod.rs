@@ -39,14 +39,7 @@ Examples:
     #[command(after_help = "\
 The stream may contain requests and responses.
 A truncated or corrupt frame is reported with its offset, and the exit code is 1.")]
-    Decode {
-        /// File of binary frames to decode [default: standard input]
-        file: Option<PathBuf>,
-        #[command(flatten)]
-        layout: LayoutArgs,
-        #[command(flatten)]
-        output: OutputArgs,
-    },
+    Decode(DecodeArgs),
     /// Send a request, and print all its replies
     #[command(after_help = "\
 If NAME is `-`, each line of standard input contains a message name followed by its fields. If TEXT is `-`, each line
@@ -74,6 +67,19 @@ pub(crate) struct MessageArgs {
     text: Option<String>,
     #[command(flatten)]
     layout: LayoutArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DecodeArgs {
+    /// File of binary frames to decode [default: standard input]
+    file: Option<PathBuf>,
+    #[command(flatten)]
+    layout: LayoutArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+    /// Print the passwords of logins instead of masking them
+    #[arg(long)]
+    show_passwords: bool,
 }
 
 #[derive(Debug, Args)]

@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 
 use figment::value::Value;
 
+use super::companions::refuse_erlang_terms;
 use super::file::{INCLUDE, RiakConf};
 use super::keys::{Rule, counterpart};
 use crate::admin::config::check::OBJECT_BYTES_MAX;
+use crate::admin::config::installed::INSTALLED_DATA_DIR;
 use crate::admin::config::keys::SECTION;
 use crate::admin::config::layers::{Layer, LayerSource, to_dict};
 use crate::admin::config::{ConfigError, OFF, Settings, Sources};
@@ -19,6 +21,10 @@ const BACKENDS: [(&str, &str); 3] = [("bitcask.", "bitcask"), ("leveldb.", "leve
 /// Its other values.
 const OTHER_BACKENDS: [&str; 3] = ["leveled", "multi", "prefix_multi"];
 
+const JAVASCRIPT_JOBS: &str = "cluster.job.riak_kv.map_reduce_js";
+/// Riak runs no JavaScript jobs if both of these are 0.
+const JAVASCRIPT_POOLS: [&str; 2] = ["javascript.map_pool_size", "javascript.reduce_pool_size"];
+
 const PER_BUCKET: &str =
     "set the property expire_after_ms on each bucket type and bucket that used this backend in Riak";
 
@@ -28,6 +34,8 @@ pub(crate) struct Converted {
     pub(crate) toml: String,
     /// What its reader must know, line by line.
     pub(crate) warnings: Vec<String>,
+    /// Whether a setting that affects the server is missing from the result.
+    pub(crate) is_incomplete: bool,
 }
 
 /// Why a setting gives no value.
@@ -60,6 +68,7 @@ struct Conversion<'a> {
 /// # Errors
 /// When it is none. The reason is one line.
 pub(crate) fn convert_riak_conf(text: &str) -> Result<Converted, String> {
+    refuse_erlang_terms(text)?;
     let (file, defaults) = (RiakConf::parse(text)?, Layer::defaults().values);
     let mut conversion = Conversion::default();
     for &(key, value) in &file.0 {
@@ -70,7 +79,10 @@ pub(crate) fn convert_riak_conf(text: &str) -> Result<Converted, String> {
     conversion.drop_refused().map_err(|error| error.to_string())?;
     conversion.note_hooks();
     conversion.settle_listeners(&file);
-    Ok(Converted { toml: conversion.to_toml(), warnings: conversion.warnings() })
+    conversion.note_folds(&file);
+    conversion.set("map_op_layout", "released", "Riak's clients send map updates in this layout");
+    let is_incomplete = !conversion.to_do().is_empty();
+    Ok(Converted { toml: conversion.to_toml(), warnings: conversion.warnings(), is_incomplete })
 }
 
 /// Ombak's key for a setting, and its value as a text.
@@ -115,7 +127,22 @@ fn converted(file: &RiakConf, key: &str, value: &str, notes: &mut Vec<String>) -
     let text = match rule {
         Rule::Same => value,
         Rule::Always(text) => text.to_owned(),
-        Rule::Beside => format!("{}-ombak", value.trim_end_matches('/')),
+        Rule::DataDir if !value.starts_with('/') => {
+            return Err(Left::Needless(format!("Ombak cannot read Riak's files, and has its own default {ours}")));
+        }
+        Rule::DataDir => {
+            if !value.starts_with("/var/lib/") {
+                notes.push(format!(
+                    "{key}: Ombak stores its data in {INSTALLED_DATA_DIR}. To use the disk of {value}, change {ours}, \
+                     and add that directory to ReadWritePaths in the systemd unit"
+                ));
+            }
+            INSTALLED_DATA_DIR.to_owned()
+        }
+        Rule::JavaScript if file.get(JAVASCRIPT_JOBS).is_some() => {
+            return Err(Left::Needless(format!("{JAVASCRIPT_JOBS} decides whether JavaScript runs")));
+        }
+        Rule::JavaScript => JAVASCRIPT_POOLS.iter().any(|pool| file.get(pool) != Some("0")).to_string(),
         Rule::Address => match value.rsplit_once(':') {
             Some((host, port)) if host.contains(':') && !host.starts_with('[') => format!("[{host}]:{port}"),
             _ => value,
@@ -190,6 +217,12 @@ impl<'a> Conversion<'a> {
         Ok(())
     }
 
+    /// Sets a key that no line of riak.conf stands for.
+    fn set(&mut self, ours: &'static str, value: &str, reason: &'a str) {
+        self.values.insert(ours.to_owned(), value.into());
+        self.sources.insert(ours, vec![reason]);
+    }
+
     /// Leaves out the values that a server would refuse.
     fn drop_refused(&mut self) -> Result<(), ConfigError> {
         loop {
@@ -214,6 +247,17 @@ impl<'a> Conversion<'a> {
         }
     }
 
+    fn note_folds(&mut self, file: &RiakConf) {
+        const KEY: &str = "tictacaae_active";
+        if file.get(KEY).is_some_and(|value| value.eq_ignore_ascii_case("active")) {
+            self.left.retain(|(key, _)| *key != KEY);
+            self.notes.push(format!(
+                "{KEY}: Ombak has no anti-entropy trees. Each anti-entropy fold either works on the stored objects or \
+                 fails with status 501, so test the jobs that use folds"
+            ));
+        }
+    }
+
     /// Riak has only the listeners that its file names, but Ombak has two by default. A file without any is a fragment.
     fn settle_listeners(&mut self, file: &RiakConf) {
         let is_named = |kind: &str| file.0.iter().any(|(key, _)| key.starts_with(kind));
@@ -221,8 +265,7 @@ impl<'a> Conversion<'a> {
             return;
         }
         if !is_named("listener.http.") {
-            self.values.insert("http_listen".to_owned(), OFF.into());
-            self.sources.insert("http_listen", vec!["riak.conf has no listener.http"]);
+            self.set("http_listen", OFF, "riak.conf has no listener.http");
         }
         if !is_named("listener.protobuf.") {
             self.notes.push("there is no listener.protobuf, but Ombak needs one: see pbc_listen".to_owned());
@@ -271,6 +314,9 @@ impl<'a> Conversion<'a> {
     fn warnings(&self) -> Vec<String> {
         let mut warnings: Vec<_> = self.to_do().iter().map(|line| format!("not converted: {line}")).collect();
         warnings.extend_from_slice(&self.notes);
+        if self.values.get("mapreduce_javascript").and_then(toml::Value::as_bool) == Some(true) {
+            warnings.push("mapreduce_javascript is on, so clients can run JavaScript jobs, as in Riak".to_owned());
+        }
         if let Some(age) = self.values.get("expire_after_ms_default") {
             warnings.push(format!(
                 "objects in all buckets, including imported objects, expire {age} after their last write"

@@ -9,8 +9,10 @@ pub(in crate::admin::config) enum Rule {
     Same,
     /// It is this text, whatever Riak has.
     Always(&'static str),
-    /// It is a directory next to Riak's.
-    Beside,
+    /// It is the directory of the service, whichever directory Riak has.
+    DataDir,
+    /// It is on, because Riak runs JavaScript.
+    JavaScript,
     /// It is an address, with brackets around one of IPv6.
     Address,
     /// It is a size, up to the largest limit on objects.
@@ -36,7 +38,7 @@ const ATOMIC: Rule = Rule::Keep("a conditional put checks its condition and writ
 /// `riak-admin.md#setting-equivalents`.
 pub(in crate::admin::config) const RIAK_KEYS: &[(&str, &str, Rule)] = &[
     ("nodename", "node_name", Rule::Same),
-    ("platform_data_dir", "data_dir", Rule::Beside),
+    ("platform_data_dir", "data_dir", Rule::DataDir),
     ("ring_size", "ring_size", Rule::Same),
     ("storage_backend", "store", Rule::Always("embedded")),
     ("listener.protobuf.NAME", "pbc_listen", Rule::Address),
@@ -81,6 +83,7 @@ pub(in crate::admin::config) const RIAK_KEYS: &[(&str, &str, Rule)] = &[
     ("cluster.job.riak_kv.stream_secondary_index", "stream_secondary_index_enabled", Rule::Job),
     ("cluster.job.riak_kv.map_reduce", "mapreduce_enabled", Rule::Job),
     ("cluster.job.riak_kv.map_reduce_js", "mapreduce_javascript", Rule::Job),
+    ("javascript.NAME", "mapreduce_javascript", Rule::JavaScript),
 ];
 
 /// Ombak's key for one of riak.conf, and the rule for its value.

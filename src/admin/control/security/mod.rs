@@ -8,7 +8,7 @@ mod warnings;
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-use super::message::security::{PASSWORD, SecurityWords};
+use super::message::security::{MASK, PASSWORD, SecurityWords, mentions_password};
 use super::message::{ControlReply, LINE_SIZE_BYTES_MAX};
 use crate::security::{
     Audit, Directory, Names, Network, NetworkError, Refusal, Resource, RoleChange, Security, SecurityError, Source,
@@ -78,6 +78,8 @@ enum CommandError {
     FixedCiphers,
     #[error("{0}. Security was not enabled")]
     Nobody(String),
+    #[error("Security cannot be disabled: restart the server with OMBAK_ALLOW_ANONYMOUS=true first")]
+    Required,
     #[error(transparent)]
     Security(#[from] SecurityError),
 }
@@ -180,6 +182,7 @@ impl Command<'_> {
                 Some(reason) => return Err(CommandError::Nobody(reason)),
                 None => self.enable().await?,
             },
+            ["disable"] if self.security.is_required() => return Err(CommandError::Required),
             ["disable"] => {
                 self.switch(false).await?;
                 "Disabled\n".into()
@@ -298,9 +301,11 @@ fn usage(words: &[&str]) -> CommandError {
 
 /// Parses options. Like Riak, this returns the last one first. If a name is repeated, the last value counts.
 fn parse_options(words: &[&str]) -> Result<Vec<(String, String)>, CommandError> {
+    // A password with a space in it, or after one, arrives as a word without a name.
+    let has_password = words.iter().any(|word| mentions_password(word));
     let option = |word: &&str| match word.split_once('=') {
         Some((name, value)) => Ok((name.to_lowercase(), value.to_owned())),
-        None => Err(CommandError::InvalidOption(print::text(word))),
+        None => Err(CommandError::InvalidOption(print::text(if has_password { MASK } else { word }))),
     };
     let given: Vec<(String, String)> = words.iter().map(option).collect::<Result<_, _>>()?;
     let mut options: Vec<(String, String)> = Vec::new();

@@ -82,24 +82,6 @@ impl Archives {
     }
 }
 
-/// Warns if systemd may delete the archive that this server writes.
-pub(super) fn warn_if_temporary(url: &str) {
-    let Ok(ArchiveUrl::Directory(dir)) = ArchiveUrl::parse(url) else { return };
-    // All descendants of a service inherit these variables. Before version 248, systemd sets only the second.
-    let is_service = match std::env::var("SYSTEMD_EXEC_PID") {
-        Ok(pid) => pid.parse::<u32>() == Ok(std::process::id()),
-        Err(_) => std::env::var_os("INVOCATION_ID").is_some() && std::os::unix::process::parent_id() == 1,
-    };
-    if is_service && (dir.starts_with("/tmp") || dir.starts_with("/var/tmp")) {
-        tracing::warn!(
-            target: "ombak::server::archive",
-            url,
-            "the archive is in a temporary directory, which systemd deletes at each stop if the unit sets PrivateTmp: \
-             set archive_url to a directory outside /tmp and /var/tmp"
-        );
-    }
-}
-
 pub(super) fn map_choice(settings: &Settings) -> MapChoice {
     let is_left_out = settings.extra.standby_without_atomix_maps;
     MapChoice { is_left_out, how: "standby_without_atomix_maps leaves them out", only: None }

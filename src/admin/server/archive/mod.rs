@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use self::config::{endpoint, interval, map_choice, storage_at, warn_if_temporary};
+use self::config::{endpoint, interval, map_choice, storage_at};
 use super::error::StartError;
 use super::restore::{CASSANDRA_WRITES_MAX, block_bytes_max, settling_time};
 use super::stores::OpenStore;
@@ -39,7 +39,6 @@ impl Running {
     /// Starts the role. A primary first checks whether it was replaced, so call this before anything writes to the store.
     pub(super) async fn start(archives: Archives, settings: &Settings, store: &OpenStore) -> Result<Self, StartError> {
         let (Archives { written, followed, origin }, extra) = (archives, &settings.extra);
-        warn_if_temporary(&extra.archive_url);
         let shipper = written.as_ref().zip(store.shipped()).map(|(storage, (embedded, backlog))| {
             let options = ShipperOptions {
                 url: storage.url().to_owned(),
