@@ -22,7 +22,7 @@ Examples:
 pub enum PropsCommand {
     /// Print a bucket's properties in the JSON format that `set` accepts
     Get(BucketArgs),
-    /// Set bucket properties. The bucket stops inheriting from its type, unless you set only its index or change feed
+    /// Set bucket properties. If you set one of Riak's properties, the bucket stops inheriting all of them
     Set {
         #[command(flatten)]
         bucket: BucketArgs,

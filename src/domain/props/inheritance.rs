@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{BucketProps, CHANGES_RETENTION_MS, Property, PropsChange};
+use super::{BucketProps, CHANGES_RETENTION_MS, EXPIRE_AFTER_MS, EXPIRE_AT_FIELD, Property, PropsChange};
 use crate::support::sorting::CollectTree;
 
 const SEARCH_INDEX: &str = "search_index";
@@ -13,9 +13,20 @@ const SEARCH_INDEX: &str = "search_index";
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Inherits {
+    /// This and the next describe a copy of the type's properties, without saying which were set on the bucket.
     Nothing,
     SearchIndex,
     AllExcept(BTreeSet<String>),
+}
+
+/// Whether Riak lacks a property.
+fn is_extension(property: &Property) -> bool {
+    [EXPIRE_AFTER_MS, EXPIRE_AT_FIELD, CHANGES_RETENTION_MS].contains(&property.name())
+}
+
+/// Whether a property follows the type until it is set on the bucket itself.
+fn is_independent(property: &Property) -> bool {
+    is_extension(property) || property.name() == SEARCH_INDEX
 }
 
 impl Inherits {
@@ -34,41 +45,58 @@ impl Inherits {
         }
     }
 
-    /// Stops inheriting everything but `search_index`, as Riak does whenever a property is set on a bucket
-    /// (`riak-behaviour.md#bucket-properties`).
+    /// Treats the bucket's properties as a copy, except for `search_index`.
     pub(crate) fn detached(&self) -> Self {
         if self.has_search_index() { Self::SearchIndex } else { Self::Nothing }
     }
 
-    /// What a bucket inherits after `change` has turned its properties from `old` into `new`. A change that only
-    /// configures search or the change feed does not detach the bucket. Some clients also send all unchanged properties.
-    pub(crate) fn after(&self, change: &PropsChange, old: &BucketProps, new: &BucketProps) -> Self {
-        let (given, old) = (&change.properties, old.properties());
-        let is_feature = |property: &Property| [SEARCH_INDEX, CHANGES_RETENTION_MS].contains(&property.name());
-        let only_features = given.iter().any(is_feature) && given.iter().all(|it| is_feature(it) || old.contains(it));
-        let sets_index = given.iter().any(|property| property.name() == SEARCH_INDEX);
-        match self {
-            Self::AllExcept(own) if only_features => {
-                // The bucket's n_val must continue to match that of its index.
-                let n_val = (sets_index && new.index_name().is_some()).then_some("n_val");
-                let names = given.iter().map(Property::name).chain(n_val).map(str::to_owned);
-                Self::AllExcept(names.chain(own.iter().cloned()).collect_tree())
-            }
-            _ if sets_index => Self::Nothing,
-            _ => self.detached(),
+    /// The names of the properties that the bucket does not inherit. In a copy, an extension counts as inherited if it
+    /// has the type's value.
+    pub(crate) fn own(&self, of_bucket: &BucketProps, of_type: &BucketProps) -> BTreeSet<String> {
+        if let Self::AllExcept(own) = self {
+            return own.clone();
         }
+        let (of_bucket, of_type) = (of_bucket.properties(), of_type.properties());
+        let is_inherited = |property: &Property| match property.name() {
+            SEARCH_INDEX => self.has_search_index(),
+            _ => is_extension(property) && of_bucket.contains(property) && of_type.contains(property),
+        };
+        of_bucket.iter().chain(&of_type).filter(|it| !is_inherited(it)).map(|it| it.name().to_owned()).collect_tree()
+    }
+
+    /// What a bucket inherits after `change` has turned its properties from `old` into `new`. Setting one of Riak's
+    /// properties copies all of them, as in Riak (`riak-behaviour.md#bucket-properties`).
+    pub(crate) fn after(
+        &self,
+        PropsChange { properties: given }: &PropsChange,
+        (old, new): (&BucketProps, &BucketProps),
+        of_type: &BucketProps,
+    ) -> Self {
+        let (mut own, old) = (self.own(old, of_type), old.properties());
+        // Some clients change one property by reading all properties and writing them back.
+        let is_write_back = given.iter().filter(|it| old.contains(it)).count() > old.len() / 2;
+        let set = given.iter().filter(|it| !(is_write_back && is_extension(it) && old.contains(it)));
+        own.extend(set.map(|it| it.name().to_owned()));
+        if !given.iter().any(is_independent) || given.iter().any(|it| !is_independent(it) && !old.contains(it)) {
+            own.extend(old.iter().filter(|it| !is_independent(it)).map(|it| it.name().to_owned()));
+        }
+        // The bucket's n_val must continue to match that of its index.
+        if new.index_name().is_some() && given.iter().any(|it| it.name() == SEARCH_INDEX) {
+            own.insert("n_val".to_owned());
+        }
+        Self::AllExcept(own)
     }
 
     /// The bucket's properties, with the inherited ones taken from `of_type`.
     pub(crate) fn apply(&self, of_bucket: &BucketProps, of_type: &BucketProps) -> BucketProps {
+        let mut props = of_bucket.clone();
         match self {
-            Self::Nothing => of_bucket.clone(),
-            Self::SearchIndex => BucketProps { search_index: of_type.search_index.clone(), ..of_bucket.clone() },
+            Self::Nothing => {}
+            Self::SearchIndex => props.search_index.clone_from(&of_type.search_index),
             Self::AllExcept(own) => {
-                let mut props = of_type.clone();
-                of_bucket.properties().into_iter().filter(|it| own.contains(it.name())).for_each(|it| props.set(it));
-                props
+                of_type.properties().into_iter().filter(|it| !own.contains(it.name())).for_each(|it| props.set(it));
             }
         }
+        props
     }
 }

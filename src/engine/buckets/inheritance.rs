@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::records::{BucketEntry, Change, Known};
 use super::{Buckets, Shared};
 use crate::domain::key::BucketName;
-use crate::domain::props::{BucketProps, PropsChange};
+use crate::domain::props::{BucketProps, Inherits, PropsChange};
 use crate::store::Backoff;
 use crate::support::receipt::StoreError;
 use crate::support::sorting::DynSort;
@@ -21,28 +21,27 @@ impl Known {
         self.types.get(name).is_some_and(|record| record.is_legacy)
     }
 
-    /// The change that brings a bucket's inherited properties up to date, if it needs one.
-    fn inherited_change(&self, name: &BucketName, defaults: &Arc<BucketProps>) -> Option<Change> {
+    /// The change that brings a bucket's inherited properties up to date, if it needs one. With `converts`, a copy of the
+    /// type's properties needs one too, which records the properties that the bucket inherits.
+    fn inherited_change(&self, name: &BucketName, defaults: &Arc<BucketProps>, converts: bool) -> Option<Change> {
         let (entry, of_type) = (self.buckets.get(name)?, self.type_props(&name.bucket_type, defaults)?);
-        if entry.inherits.apply(&entry.props, &of_type) == *entry.props {
+        let is_outdated = entry.inherits.apply(&entry.props, &of_type) != *entry.props;
+        if !is_outdated && (!converts || matches!(entry.inherits, Inherits::AllExcept(_))) {
             return None;
         }
         // An earlier release changed the type but not this bucket. Applying that change now could expire objects.
-        let is_legacy = self.is_legacy_type(&name.bucket_type);
+        let is_legacy = is_outdated && self.is_legacy_type(&name.bucket_type);
         let inherits = if is_legacy { entry.inherits.detached() } else { entry.inherits.clone() };
+        let inherits = Inherits::AllExcept(inherits.own(&entry.props, &of_type));
         let props = inherits.apply(&entry.props, &of_type).into();
         Some(Change::Bucket(name.clone(), Some(BucketEntry { props, inherits })))
     }
 
-    /// The buckets of one type, or of all types, whose inherited properties are out of date.
-    fn outdated_buckets(&self, bucket_type: Option<&[u8]>, defaults: &Arc<BucketProps>) -> Vec<BucketName> {
+    /// The buckets of one type, or of all types, whose records are out of date. Copies are converted only for one type,
+    /// before it changes, so that a startup does not rewrite every record.
+    pub(super) fn outdated_buckets(&self, bucket_type: Option<&[u8]>, defaults: &Arc<BucketProps>) -> Vec<BucketName> {
         let names = self.buckets.keys().filter(|name| bucket_type.is_none_or(|only| name.bucket_type == only));
-        names.filter(|name| self.inherited_change(name, defaults).is_some()).cloned().collect()
-    }
-
-    /// Whether an earlier release has changed this type, and some of its buckets must still be detached as a result.
-    pub(super) fn has_buckets_to_detach(&self, bucket_type: &[u8], defaults: &Arc<BucketProps>) -> bool {
-        self.is_legacy_type(bucket_type) && !self.outdated_buckets(Some(bucket_type), defaults).is_empty()
+        names.filter(|name| self.inherited_change(name, defaults, bucket_type.is_some()).is_some()).cloned().collect()
     }
 }
 
@@ -67,7 +66,7 @@ impl Shared {
 
     async fn update_bucket(&self, name: &BucketName, defaults: &Arc<BucketProps>) -> Result<(), StoreError> {
         let _turn = self.turn().await;
-        let Some(change) = self.known().inherited_change(name, defaults) else { return Ok(()) };
+        let Some(change) = self.known().inherited_change(name, defaults, true) else { return Ok(()) };
         let epochs = self.known().epochs_after(&change);
         self.write(change, epochs).await
     }

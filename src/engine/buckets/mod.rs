@@ -273,7 +273,9 @@ impl Buckets {
             };
             let changed_type = if let Change::Type(name, _) = &change { Some(name.clone()) } else { None };
             let defaults = self.default_props.clone();
-            if changed_type.as_ref().is_some_and(|name| self.shared.known().has_buckets_to_detach(name, &defaults)) {
+            if changed_type.is_some()
+                && !self.shared.known().outdated_buckets(changed_type.as_deref(), &defaults).is_empty()
+            {
                 drop(turn);
                 self.update_inherited_props(changed_type).await?;
                 continue;
@@ -363,8 +365,7 @@ impl Buckets {
         self.record(name).map(|record| BucketType { props: (*record.props).clone(), active: record.active })
     }
 
-    /// Changes the properties of a bucket. Unless the change only sets `search_index` or `changes_retention_ms`, the
-    /// bucket stops inheriting from its type. It still inherits `search_index` until that is set on the bucket.
+    /// Changes the properties of a bucket. `Inherits::after` says what it inherits afterwards.
     ///
     /// # Errors
     /// When the change is refused, or cannot be written.
@@ -373,7 +374,7 @@ impl Buckets {
     }
 
     /// Does the same for an import, whose bucket may name a search index that is missing here. The bucket stops
-    /// inheriting from its type, as it did in Riak.
+    /// inheriting Riak's properties from its type, as it did in Riak.
     pub(crate) async fn copy_props(&self, bucket: BucketName, change: PropsChange) -> Result<(), EngineError> {
         self.set_props_if(bucket, change, Inherits::SearchIndex, |_, _| Ok(())).await
     }
@@ -392,9 +393,10 @@ impl Buckets {
             let current = self.props(&bucket).ok_or(EngineError::NoSuchType)?;
             let props = current.changed(change.clone(), bucket.is_default_type())?;
             check(&current, &props)?;
+            let of_type = self.type_props(&bucket.bucket_type).ok_or(EngineError::NoSuchType)?;
             let known = self.shared.known();
             let inherits = known.buckets.get(&bucket).map_or(&initially, |entry| &entry.inherits);
-            let inherits = inherits.after(&change, &current, &props);
+            let inherits = inherits.after(&change, (&current, &props), &of_type);
             Ok(Some(Change::Bucket(bucket.clone(), Some(BucketEntry { props: props.into(), inherits }))))
         })
         .await
@@ -650,6 +652,34 @@ mod tests {
         for buckets in [&buckets, &load(store.clone()).await.unwrap()] {
             let props = buckets.props(&bucket("t")).unwrap();
             assert!(!props.basic_quorum && props.n_val == 5);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_copy_from_an_earlier_release_keeps_its_values_and_follows_the_type_where_they_were_equal() {
+        let ttl = |ms: &str| change(&[Property::Other("expire_after_ms".into(), ms.into())]);
+        for (others, before, after) in [
+            (r#""expire_after_ms":"5000""#, Some(5000), Some(0)),
+            (r#""expire_after_ms":"7000""#, Some(7000), Some(7000)),
+            ("", None, None),
+        ] {
+            let (store, buckets) = buckets().await;
+            buckets.create_type("t".into(), ttl("5000")).await.unwrap();
+            buckets.activate_type("t".into()).await.unwrap();
+            let (name, props) =
+                (BucketName::new(Some("t".into()), "x".into()), format!(r#"{{"r":1,"others":{{{others}}}}}"#));
+            let record = format!(
+                r#"{{"version":1,"knows_expiry":true,"bucket_type":[116],"bucket":[120],"props":{props},"inherits":"search_index"}}"#
+            );
+            let key = Change::Bucket(name.clone(), None).key();
+            store.put_record(key, Some(record.into()), None, &mut Receipt::default()).await.unwrap();
+            let buckets = load(store.clone()).await.unwrap();
+            buckets.update_inherited_props(None).await.unwrap();
+            assert_eq!(buckets.props(&name).unwrap().expire_after(), before.map(Duration::from_millis));
+            buckets.update_type("t".into(), change(&[Property::NVal(5)])).await.unwrap();
+            buckets.update_type("t".into(), ttl("0")).await.unwrap();
+            let props = load(store).await.unwrap().props(&name).unwrap();
+            assert_eq!((props.expire_after(), props.r, props.n_val), (after.map(Duration::from_millis), 1, 3));
         }
     }
 
