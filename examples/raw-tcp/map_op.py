@@ -1,8 +1,7 @@
 #!/usr/bin/env python3
 """Adds, updates and removes map fields over a TCP socket, using the published MapOp layout.
 
-    ombak serve --pbc-preview 127.0.0.1:8088
-    python3 map_op.py 127.0.0.1 8088
+    python3 map_op.py 127.0.0.1 8087
 
 The field numbers come from proto/preview/riak_dt.proto.
 """
@@ -166,4 +165,4 @@ if __name__ == "__main__":
     try:
         main(sys.argv[1], int(sys.argv[2]))
     except (OSError, RuntimeError) as error:
-        sys.exit(f"{error}\nCheck that this is the address given to `ombak serve --pbc-preview`.")
+        sys.exit(str(error))

@@ -28,6 +28,10 @@ impl LiveCells {
         &self.0
     }
 
+    pub(crate) fn into_cells(self) -> Vec<Cell> {
+        self.0
+    }
+
     /// The cells at one key. There is at most one of each actor.
     #[inline]
     pub fn at(&self, key: &CellKey) -> &[Cell] {

@@ -43,7 +43,7 @@ impl Engine {
         let Planned { mut write, mut change, key } = self.plan_delete(name, props, request, guarantees, conditions);
 
         let mut coordinator = Coordinator::default();
-        match coordinator.run(&mut write, &mut change, key, receipt).await? {
+        match coordinator.run(&mut write, &mut change, key, None, receipt).await? {
             Ending::Written => {
                 self.notice_tombstones(name, &inner.store.inspect(name, write.demand, receipt).await?.values.cells);
             }

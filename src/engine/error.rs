@@ -75,7 +75,7 @@ pub enum EngineError {
         /// The data type of the bucket.
         bucket: DataType,
     },
-    /// The value does not fit into a reply. If the request was a write, it was applied.
+    /// The value does not fit into a reply.
     #[error("the value exceeds the response size limit")]
     ValueTooLarge,
     /// The new properties were refused.
@@ -109,6 +109,7 @@ impl From<InvalidDeadline> for EngineError {
         let mistake = match error {
             InvalidDeadline::Milliseconds => DeadlineMistake::Milliseconds,
             InvalidDeadline::Duration => DeadlineMistake::Duration,
+            InvalidDeadline::Unset => DeadlineMistake::Unset,
             InvalidDeadline::Other => DeadlineMistake::Other,
         };
         Self::Store(Cause::InvalidDeadline { mistake }.error())

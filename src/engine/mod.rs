@@ -23,6 +23,7 @@ mod large;
 mod listing;
 mod load;
 mod map_edit;
+mod marks;
 mod merge;
 mod name_pages;
 mod object_locks;
@@ -56,6 +57,7 @@ use std::time::Duration;
 
 use self::clock::HybridClock;
 use self::large::LargeRequests;
+use self::marks::KnownMarks;
 use self::object_locks::ObjectLocks;
 use self::reaper::Reaper;
 use self::removers::Removers;
@@ -156,6 +158,7 @@ struct Inner {
     expiry_sweep: tokio::sync::RwLock<()>,
     removers: Arc<Removers>,
     watched: Watched,
+    marks: KnownMarks,
 }
 
 impl Engine {

@@ -11,16 +11,20 @@ use super::objects::count_entries;
 use super::{
     Engine, EngineError, Guarantees, ObjectView, PutRequest, ReadOptions, WriteOptions, check_hooks, consistent,
 };
+use crate::domain::cell::Path;
 use crate::domain::content::Content;
 use crate::domain::datatype::value::ValueSink;
+use crate::domain::delta::Delta;
+use crate::domain::dot::Dot;
 use crate::domain::expiry::Expiry;
+use crate::domain::floor::{Floor, FloorTarget};
 use crate::domain::key::ObjectName;
 use crate::domain::metadata::MetadataSize;
 use crate::domain::object::{self, ObjectError, Put, PutCondition, Written};
 use crate::domain::precondition::Unmet;
 use crate::domain::props::BucketProps;
 use crate::domain::selection::LiveCells;
-use crate::domain::{index, object_size};
+use crate::domain::{deadline, index, object_size};
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::operation::Operation;
 use crate::support::telemetry::rate_limit::RateLimit;
@@ -54,7 +58,7 @@ impl Engine {
         name: &ObjectName,
         request: PutRequest,
         guarantees: &Guarantees,
-        sink: Option<&mut (dyn ValueSink + Send)>,
+        mut sink: Option<&mut (dyn ValueSink + Send)>,
         receipt: &mut Receipt,
     ) -> Result<WriteOutcome, EngineError> {
         let _timer = tally::begin(Operation::Put);
@@ -64,7 +68,7 @@ impl Engine {
         let Planned { mut write, change: mut put, key } = self.plan_put(name, props, request, guarantees);
 
         let mut coordinator = Coordinator::default();
-        match coordinator.run(&mut write, &mut put, key, receipt).await? {
+        match coordinator.run(&mut write, &mut put, key, sink.as_deref_mut().filter(|_| return_view), receipt).await? {
             Ending::Written | Ending::Unchanged => {}
             Ending::Unmet(unmet) => return Ok(WriteOutcome::Unmet(*unmet)),
             Ending::Invalid(error) => return Box::pin(put.check_condition(&mut write, receipt)).await.and(Err(*error)),
@@ -116,8 +120,7 @@ impl Engine {
     /// type content.
     ///
     /// # Errors
-    /// When the request is refused, or the store fails. After [`EngineError::ValueTooLarge`] the value is stored all
-    /// the same.
+    /// When the request is refused, or the store fails.
     pub async fn put(
         &self,
         name: &ObjectName,
@@ -224,7 +227,7 @@ impl Change for PutChange {
         let indexes = mem::take(&mut self.indexes);
         write.engine.check_put(write.name, write.props, &mut self.content, indexes, write.options)?;
         if !self.content.user_metadata.is_empty() {
-            super::expiry::note_deadline(&write.name.bucket, write.expiry.check_content(&self.content)?);
+            deadline::check_new(write.expiry.check_content(&self.content)?)?;
         }
         self.metadata = MetadataSize::of(write.name, &self.content, &self.content.indexes);
         write.decode_context()
@@ -245,6 +248,14 @@ impl Change for PutChange {
             names_bytes,
             is_large,
         }
+    }
+
+    fn preview(&self, write: &Write<'_>, dot: Dot, seen: LiveCells) -> Result<Delta, EngineError> {
+        let context = seen.data_type_clock();
+        let is_seen = write.context.as_ref().is_some_and(|sent| sent.covers_all(&context));
+        let floor = Floor { target: FloorTarget::Subtree(Path::root()), context };
+        let is_replaced = is_seen || self.replaces_all || !write.props.keeps_siblings();
+        Ok(Delta { dot, puts: Vec::new(), floors: Vec::from_iter(is_replaced.then_some(floor)) })
     }
 
     fn resolve(&mut self, write: &Write<'_>, seen: LiveCells) -> Result<Resolution, EngineError> {

@@ -32,7 +32,7 @@ pub(crate) struct Guarantees {
     /// Whether a write is refused if it has a mistaken [dotted name](crate::domain::datatype::dotted), or needs a context
     /// and has that of another object. Riak accepts both.
     pub(crate) refuses_mistakes: bool,
-    /// Whether an update without a sink returns an [`UpdatedObject`](super::UpdatedObject).
+    /// Whether an update returns an [`UpdatedObject`](super::UpdatedObject), and leaves its sink empty.
     pub(crate) returns_object: bool,
 }
 
@@ -49,6 +49,8 @@ pub(crate) struct UpdateGuarantees {
     pub(crate) write: Guarantees,
     /// Conditions on the value of a data type before an update.
     pub(crate) conditions: Conditions,
+    /// Whether an update is refused if it adds a field that exists.
+    pub(crate) adds_only_new_fields: bool,
     /// Whether an update replaces the whole value. Its context, if it has one, must then be current.
     pub(crate) replaces_value: bool,
     /// The expiry time that a replacement repeats from a read. The replacement is refused if the client has edited it.

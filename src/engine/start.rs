@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicU64;
 use super::clock::HybridClock;
 use super::expiry::expirer;
 use super::large::LargeRequests;
+use super::marks::KnownMarks;
 use super::object_locks::ObjectLocks;
 use super::reaper::Reaper;
 use super::removers::Removers;
@@ -65,6 +66,7 @@ impl Engine {
             objects_expired: AtomicU64::new(0),
             expiry_sweep: ().into(),
             watched: Default::default(),
+            marks: KnownMarks::new(),
         });
         let reaper = match inner.options.delete_mode {
             DeleteMode::Keep => None,

@@ -15,6 +15,7 @@ use super::{
     UpdateOutcome, WriteOptions,
 };
 use crate::domain::datatype::condition::Conditions;
+use crate::domain::datatype::value::ValueSink;
 use crate::domain::idempotency::{Fingerprint, IdempotencyKey};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::metadata::MetadataSize;
@@ -74,16 +75,17 @@ impl TransactionWrites {
 }
 
 impl Engine {
-    /// Makes one write.
+    /// Makes one write. An update is refused if `sink` could not take its result.
     pub(crate) async fn write(
         &self,
         name: &ObjectName,
         WriteRequest { action, guarantees }: WriteRequest,
+        sink: Option<&mut (dyn ValueSink + Send)>,
         receipt: &mut Receipt,
     ) -> Result<UpdateOutcome, EngineError> {
         let outcome = match action {
             Action::Update(bucket, update) => {
-                return self.update_with(name, &bucket, update, &guarantees, None, receipt).await;
+                return self.update_with(name, &bucket, update, &guarantees, sink, receipt).await;
             }
             Action::Put(request) => self.put_with(name, request, &guarantees.write, None, receipt).await?,
             Action::Delete(request) => {
@@ -107,7 +109,7 @@ impl Engine {
         let Planned { mut write, mut change, key } =
             self.plan_check(name, &props, &guarantees.write, &guarantees.conditions);
         let mut coordinator = Coordinator::default();
-        match coordinator.run(&mut write, &mut change, key, receipt).await? {
+        match coordinator.run(&mut write, &mut change, key, None, receipt).await? {
             Ending::Written | Ending::Unchanged | Ending::Replayed => Ok(WriteOutcome::Applied),
             Ending::Unmet(unmet) => Ok(WriteOutcome::Unmet(*unmet)),
             Ending::Invalid(error) => Err(*error),

@@ -11,14 +11,16 @@ use super::datatypes::DataTypeBucket;
 use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
 use super::reads::send_value;
 use super::{Engine, EngineError, UpdateGuarantees, WriteOptions, check_hooks};
-use crate::domain::cell::{CellKey, Element, Path};
+use crate::domain::cell::{CellKey, CounterShare, Element, Path, Payload};
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::condition::Conditions;
 use crate::domain::datatype::dotted::{self, DottedField, Repeatable};
 use crate::domain::datatype::update::{Request, resolve_with};
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
-use crate::domain::datatype::{DataType, ELEMENT_BYTES, Operation, overwrite};
+use crate::domain::datatype::{DataType, ELEMENT_BYTES, Operation, UpdateError, overwrite};
+use crate::domain::deadline;
 use crate::domain::delta::Delta;
+use crate::domain::dot::Dot;
 use crate::domain::expiry::Expiry;
 use crate::domain::key::ObjectName;
 use crate::domain::precondition::Unmet;
@@ -76,16 +78,19 @@ impl Engine {
         bucket: &DataTypeBucket,
         Update { operation, context, options }: Update,
         guarantees: &UpdateGuarantees,
-        sink: Option<&mut (dyn ValueSink + Send)>,
+        mut sink: Option<&mut (dyn ValueSink + Send)>,
         receipt: &mut Receipt,
     ) -> Result<UpdateOutcome, EngineError> {
         let data_type = bucket.check_accepts(&operation)?;
         let _timer = tally::begin(timed_update(data_type));
         let Planned { mut write, change: mut update, key } =
             self.plan_update(name, (&bucket.props, data_type), Update { operation, context, options }, guarantees);
+        update.returns_value = sink.is_some();
 
         let mut coordinator = Coordinator::default();
-        match coordinator.run(&mut write, &mut update, key, receipt).await? {
+        let ending = coordinator.run(&mut write, &mut update, key, sink.as_deref_mut(), receipt).await?;
+        let sink = sink.filter(|_| !guarantees.write.returns_object);
+        match ending {
             Ending::Written | Ending::Unchanged => {}
             Ending::Replayed => return answer_retry(&write, data_type, sink, receipt).await,
             Ending::Unmet(unmet) => return Ok(UpdateOutcome::Unmet(*unmet)),
@@ -119,8 +124,15 @@ impl Engine {
         // Only data types with removes use a context.
         let context = context.filter(|bytes| data_type.has_context() && !bytes.is_empty());
         let key = guarantees.write.keyed(name, Some(guarantees), |hash| hash.update(&operation).optional(&context));
-        let change =
-            UpdateChange { operation, guarantees, elements: 0, names_bytes: 0, dotted: Vec::new(), edit_memory: None };
+        let change = UpdateChange {
+            operation,
+            guarantees,
+            elements: 0,
+            names_bytes: 0,
+            dotted: Vec::new(),
+            edit_memory: None,
+            returns_value: false,
+        };
         let kind = if guarantees.replaces_value { Kind::Replace } else { Kind::Update };
         let mut write = Write::new(self, kind, name, props, context, options, &guarantees.write);
         write.demand.is_conditional |= change.is_exclusive();
@@ -131,8 +143,7 @@ impl Engine {
     /// value is returned.
     ///
     /// # Errors
-    /// When the update is refused, or the store fails. [`EngineError::ValueTooLarge`] means that the update was
-    /// applied, but its result does not fit into the sink.
+    /// When the update is refused, or the store fails.
     pub async fn update(
         &self,
         name: &ObjectName,
@@ -172,6 +183,7 @@ pub(super) struct UpdateChange<'a> {
     dotted: Vec<DottedField>,
     /// Set if a replacement reads the whole map, and writes only the difference.
     edit_memory: Option<Box<Allowance>>,
+    returns_value: bool,
 }
 
 impl Change for UpdateChange<'_> {
@@ -185,7 +197,7 @@ impl Change for UpdateChange<'_> {
             write.engine.check_consistency()?;
         }
         if write.expiry.register().is_some() {
-            super::expiry::note_deadline(&write.name.bucket, write.expiry.check_operation(&self.operation)?);
+            deadline::check_new(write.expiry.check_operation(&self.operation)?)?;
         }
         write.decode_context()?;
         if write.guarantees.refuses_mistakes {
@@ -246,7 +258,12 @@ impl Change for UpdateChange<'_> {
         } else if !write.engine.inner.store.has_eager_tombstones() {
             selections.retain(|selection| *selection != Selection::Siblings);
         }
-        if write.demand.is_conditional || needs_object || !self.dotted.is_empty() {
+        if write.demand.is_conditional
+            || needs_object
+            || !self.dotted.is_empty()
+            || self.guarantees.adds_only_new_fields
+        {
+            selections.extend(self.new_fields().map(Selection::Key));
             dotted::plan(&self.dotted, &mut selections);
             conditions.plan(&mut selections);
             selections.sort();
@@ -255,9 +272,28 @@ impl Change for UpdateChange<'_> {
         selections
     }
 
+    fn preview(&self, write: &Write<'_>, dot: Dot, seen: LiveCells) -> Result<Delta, EngineError> {
+        let request = Request {
+            dot,
+            assigned: dot.time,
+            context: write.context.as_ref(),
+            hll_precision: write.props.hll_precision(),
+        };
+        Ok(match self.guarantees.replaces_value {
+            true => overwrite::resolve(self.operation.clone(), request, &seen)?,
+            false => resolve_with(&self.operation, request, seen, write.guarantees.ignores_absent)?,
+        })
+    }
+
     fn resolve(&mut self, write: &Write<'_>, seen: LiveCells) -> Result<Resolution, EngineError> {
         if let Some(unmet) = self.unmet(write, &seen)? {
             return Ok(Err(unmet));
+        }
+        if self.guarantees.adds_only_new_fields && self.new_fields().any(|key| !seen.at(&key).is_empty()) {
+            return Err(UpdateError::FieldExists.into());
+        }
+        if let (Operation::Counter(amount), true) = (&self.operation, self.returns_value) {
+            check_returnable(*amount, &seen)?;
         }
         if self.needs_object() && seen.data_type_clock().is_empty() {
             return self.delta_on_missing(write).map(Ok);
@@ -274,6 +310,15 @@ impl UpdateChange<'_> {
     /// Concurrent replacements must exclude each other too, because merging them would add up their counters.
     fn is_exclusive(&self) -> bool {
         !self.guarantees.conditions.is_empty() || self.guarantees.replaces_value
+    }
+
+    /// The presence of each field that the update adds, if those fields must be new.
+    fn new_fields(&self) -> impl Iterator<Item = CellKey> {
+        let adds = match &self.operation {
+            Operation::Map(map) if self.guarantees.adds_only_new_fields => &map.adds[..],
+            _ => &[],
+        };
+        adds.iter().map(|field| CellKey { path: Path::root().child(field.clone()), element: Element::Presence })
     }
 
     /// Removing elements from a missing object must not create the object.
@@ -386,6 +431,15 @@ impl UpdateChange<'_> {
         }
         Ok(resolve_with(operation, request, seen, write.guarantees.ignores_absent)?)
     }
+}
+
+/// Refuses an increment that leaves a counter out of range, where a merge or an import may have taken it.
+fn check_returnable(amount: i64, seen: &LiveCells) -> Result<(), UpdateError> {
+    let sum = seen.all().iter().fold(CounterShare::default().plus(amount), |sum, cell| match cell.payload {
+        Payload::Counter(share) => sum.and(share),
+        _ => sum,
+    });
+    i64::try_from(sum.value()).map(drop).map_err(|_| UpdateError::CounterOverflow)
 }
 
 /// Whether a replacement may remove all fields and write them again. In a shared store, a concurrent increment by

@@ -1,6 +1,8 @@
 //! Tests with a real Cassandra cluster: the contract of every store, recorded histories, servers that are killed and
 //! stopped, and the setup of a cluster. Run them with `tests/cassandra/with.sh cargo test --test cassandra`.
 
+#[path = "../server/pbc/ambiguous_layout.rs"]
+mod ambiguous_layout;
 #[path = "../support/archives.rs"]
 mod archives;
 mod backup;

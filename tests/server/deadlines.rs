@@ -123,12 +123,46 @@ fn siblings_expire_together_by_their_metadata() {
 }
 
 #[test]
+fn expiry_follows_the_type_until_it_is_set_on_the_bucket() {
+    let server = Server::start();
+    let client = &mut Client::of(&server);
+    let set_type = |client: &mut Client, props: Json| {
+        let (status, error) = client.text("PUT", "/types/maps/props", &json!({ "props": props }).to_string());
+        assert_eq!(status, 204, "{error}");
+    };
+    set_type(client, json!({ "expire_after_ms": 3_600_000, "expire_at_field": "until_register" }));
+    set_props(&server, "maps/quorum", json!({ "r": 1 }));
+    set_props(&server, "maps/deadline", json!({ "expire_at_field": "end_register" }));
+    set_props(&server, "maps/own", json!({ "expire_after_ms": 3_600_000, "r": 1 }));
+    let mut all = client.get("/types/maps/buckets/written-back/props");
+    all["props"]["r"] = json!(1);
+    all["props"].as_object_mut().unwrap().retain(|name, _| !["claimant", "active"].contains(&name.as_str()));
+    assert_eq!(client.text("PUT", "/types/maps/buckets/written-back/props", &all.to_string()).0, 204);
+
+    set_type(client, json!({ "expire_after_ms": 0, "expire_at_field": "", "changes_retention_ms": 60_000, "w": 1 }));
+    for (bucket, expected) in [
+        ("quorum", json!([0, "", 60_000, "quorum"])),
+        ("written-back", json!([0, "", 60_000, "quorum"])),
+        ("deadline", json!([0, "end_register", 60_000, 1])),
+        ("own", json!([3_600_000, "", 60_000, "quorum"])),
+    ] {
+        let props = &client.get(&format!("/types/maps/buckets/{bucket}/props"))["props"];
+        let found = ["expire_after_ms", "expire_at_field", "changes_retention_ms", "w"].map(|name| &props[name]);
+        assert_eq!(json!(found), expected, "{bucket}");
+        let path = format!("/v1/types/maps/buckets/{bucket}/keys/k");
+        client.write("POST", &path, json!({ "update": { "n_counter": 1 } }));
+        assert_eq!(client.get(&path)["expires_at"].is_null(), bucket != "own", "{bucket}");
+    }
+}
+
+#[test]
 fn invalid_deadlines_and_properties_are_refused() {
     let server = start();
     let client = &mut Client::of(&server);
     for (value, reason) in [
         ("1900000000000", "like milliseconds"),
         ("3600", "like a duration"),
+        ("1970-01-01T00:00:00Z", "like an unset time"),
         ("2030-01-01T00:00:00", "not a valid time"),
     ] {
         let header = format!("X-Riak-Meta-Until: {value}");
@@ -189,11 +223,11 @@ fn the_property_applies_to_stored_maps_and_reaches_search_and_the_feed() {
 
 #[test]
 fn a_feed_tells_expiries_from_deletes() {
-    let mut server = start();
+    let server = start();
     let client = &mut Client::of(&server);
     set_props(&server, "maps/b", json!({ "changes_retention_ms": "1h" }));
     let mut token = client.get(&format!("{MAPS}/changes?since=now"))["next"].as_str().unwrap().to_owned();
-    client.write("POST", &key("maps", "expired"), until("1970-01-01T00:00:00Z"));
+    client.write("POST", &key("maps", "expired"), until(PAST));
     client.write("POST", &key("maps", "deleted"), until(FUTURE));
     client.write("DELETE", &key("maps", "deleted"), Json::Null);
     let mut absences = Vec::new();
@@ -208,7 +242,6 @@ fn a_feed_tells_expiries_from_deletes() {
     absences.dedup();
     let expired = json!({ "key": "expired", "deleted": true, "expired": true });
     assert_eq!(absences, [json!({ "key": "deleted", "deleted": true }), expired]);
-    assert!(format!("{:?}", server.warnings()).contains("a deadline before September 2001"));
 }
 
 #[test]

@@ -76,7 +76,10 @@ pub fn write(number: u64) -> Request {
         2 => update("sets", "s", set(&[&name], &[&(number - MEMBER_AGE).to_string()])),
         3 => update("maps", "n", map(&[], &[in_register("last", &name), in_map("inner", &[], &[in_counter("n", 1)])])),
         4 => delete("default", &((round + 3) % KEYS).to_string()),
-        _ if round.is_multiple_of(5) => update("maps", "n", map(&[field("inner", MapFieldType::Map)], &[])),
+        _ if round.is_multiple_of(5) => {
+            // The update shows the layout, so the removal needs no context.
+            update("maps", "n", map(&[field("inner", MapFieldType::Map)], &[in_flag("pruned", true)]))
+        }
         _ => update("counters", "n", counter(1000)),
     }
 }

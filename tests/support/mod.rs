@@ -23,12 +23,12 @@ pub use self::{host::*, sizes::*, wait::*};
 /// After this time, a server that does not answer fails the test.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-pub const GUESSED: &str = "the layout of a MapOp was guessed";
+pub const AMBIGUOUS: &str = "ambiguous MapOp";
 pub const FEW_FILES: &str = "fewer connections are served";
 /// Warnings that fail no test.
 const IGNORED_WARNINGS: [&str; 4] = [
-    // Many tests remove fields without a context.
-    GUESSED,
+    // The client gets this error too.
+    AMBIGUOUS,
     // The machine may be busy.
     "a request was slow",
     "a disk sync is slow",

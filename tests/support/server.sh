@@ -6,7 +6,7 @@
 #                                       It sets SERVER_PID, PORT, HTTP_PORT, HTTPS_PORT and GRPC_PORT.
 #   stop_server                         sends SIGTERM, and waits; fails if the exit status is not 0
 #   kill_server                         SIGKILL, and waits
-#   expect_no_warnings DIR              fails if the log has warnings or errors, except about a small Cassandra cluster or a guessed MapOp
+#   expect_no_warnings DIR              fails if the log has warnings or errors, except about a small Cassandra cluster
 # Callers set a trap on EXIT that calls kill_server, so that no server outlives its script.
 
 SERVER_PID=
@@ -80,7 +80,7 @@ kill_server() {
 expect_no_warnings() { # DIR [EXPECTED-PATTERN]
     [ -f "$1/log" ] || { echo "no log in $1" >&2; return 1; }
     if grep -E '^[^ ]+ +(WARN|ERROR) ' "$1/log" |
-        grep -v -e ' ombak::store::cassandra::setup: ' -e 'layout of a MapOp was guessed' ${2:+-e "$2"}; then
+        grep -v -e ' ombak::store::cassandra::setup: ' ${2:+-e "$2"}; then
         echo "the server warned (above)" >&2
         return 1
     fi

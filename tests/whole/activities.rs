@@ -9,8 +9,8 @@ use crate::clients::{Door, Outcome, atomix, cli, pbc, python, riak_http, v1};
 use crate::conductor::End;
 use crate::disk;
 use crate::jobs::{
-    Job, administration, batches, changes, consistent, copies, deadlines, import, monitors, parts, properties, queries,
-    queues, readers, removals, sales, search, space, transactions, watches,
+    Job, administration, batches, changes, consistent, copies, deadlines, import, layouts, monitors, parts, properties,
+    queries, queues, readers, removals, sales, search, space, transactions, watches,
 };
 use crate::ledger::{Family, Rhythm, TIMED};
 use crate::model::{MIB, Shape};
@@ -135,6 +135,7 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
             "RpbGetBucketReq, RpbSetBucketReq, RpbResetBucketReq, RpbGetBucketTypeReq, RpbSetBucketTypeReq, route props, \
              route type props, ombak props get, ombak props set, ombak props reset, ombak bucket-type update"),
         entry("consistent", Job(job(2000, consistent::race)), ""),
+        entry("layouts", Job(job(2000, layouts::add_or_remove)), ""),
         entry("sales", Job(job(2000, sales::race)), ""),
         entry("transfers", Job(job(2000, sales::transfer)), ""),
         entry("transactions", Job(job(500, transactions::transfer)), ""),

@@ -130,6 +130,8 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
     }
     if !is_fenced {
         drop(archiving.roles.types_made.set(None));
+        // Doing this now lets a later update succeed during a partition. After a failure, that update tries again.
+        drop(engine.prepare_marks().await);
     }
     let maps = start_maps(store.maps(), config).await?;
     let guard = Guard::new(effective, files, store.objects()).await?;

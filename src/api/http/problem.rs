@@ -160,7 +160,7 @@ impl Problem {
             | EngineError::KeyTooLarge { .. }
             | EngineError::BucketTooLarge { .. }
             | EngineError::Object(ObjectError::TooLarge(_)) => Code::OVER_LIMIT,
-            EngineError::Update(UpdateError::CounterOverflow)
+            EngineError::Update(UpdateError::CounterOverflow | UpdateError::FieldExists)
             | EngineError::Object(_)
             | EngineError::Quorum(_)
             | EngineError::Precommit(_)

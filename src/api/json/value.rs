@@ -165,6 +165,16 @@ impl ValueSink for JsonValue {
         self.separate();
         self.push_bytes(member)
     }
+
+    fn room_bytes(&self) -> Option<usize> {
+        (!self.has_gaps).then(|| self.size_bytes_max.saturating_sub(self.size_bytes()))
+    }
+
+    fn restart(&mut self, size_bytes_max: usize) {
+        if let Some(kind) = self.open.first() {
+            *self = Self::new(*kind, self.dialect, size_bytes_max);
+        }
+    }
 }
 
 #[cfg(test)]

@@ -18,6 +18,7 @@ pub fn update_error(error: &UpdateError) -> String {
             };
             format!("{{precondition,{{not_present,{{{},{module}}}}}}}", binary(&field.name))
         }
+        UpdateError::FieldExists => error.to_string(),
         UpdateError::CounterOverflow => "counter_overflow".into(),
     }
 }

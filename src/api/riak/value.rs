@@ -100,4 +100,12 @@ impl ValueSink for ReplyValue {
         };
         taken.map_err(|ValueTooLarge| Full)
     }
+
+    fn room_bytes(&self) -> Option<usize> {
+        Some(self.encoder.room_bytes())
+    }
+
+    fn restart(&mut self, size_bytes_max: usize) {
+        self.encoder.restart(size_bytes_max);
+    }
 }

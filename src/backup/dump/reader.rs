@@ -154,6 +154,7 @@ impl<R: Read> Reader<R> {
                 (Kind::Setting(setting), Section::Maps | Section::Settings) => return self.setting(setting).map(Some),
                 (Kind::Object(pb::Object { bucket_type, bucket, key }), _) => {
                     (self.section, self.path) = (Section::Objects, Path::root());
+                    self.summary.count_object(&bucket_type);
                     return Ok(Some(Item::Object(ObjectName { bucket: BucketName { bucket_type, bucket }, key })));
                 }
                 (Kind::Path(path), Section::Objects) => self.path = decode_path(path).ok_or_else(|| self.invalid())?,

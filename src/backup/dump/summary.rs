@@ -8,6 +8,7 @@ use super::generated as pb;
 use crate::domain::atomix::PartitionSet;
 use crate::domain::cell::{Cell, Element, Payload};
 use crate::domain::dot::Time;
+use crate::domain::key::LEDGER_TYPE;
 
 /// The end of the year 9999. Later dates cannot be printed.
 const SECONDS_MAX: u64 = 253_402_300_799;
@@ -21,6 +22,9 @@ pub struct Summary {
     pub(super) buckets: u64,
     pub(super) users: usize,
     pub(crate) map_keys: u64,
+    /// The objects of clients, without the entries of the ledger.
+    objects: u64,
+    is_in_ledger: bool,
     values: u64,
     tombstones: u64,
     members: u64,
@@ -38,9 +42,15 @@ impl Summary {
         self.header.partitions_lacking.iter().copied().collect()
     }
 
+    pub(super) fn count_object(&mut self, bucket_type: &[u8]) {
+        self.is_in_ledger = bucket_type == LEDGER_TYPE;
+        self.objects += u64::from(!self.is_in_ledger);
+    }
+
     pub(super) fn count_cell(&mut self, cell: &Cell) {
         self.latest = self.latest.max(cell.dot.time);
         match (&cell.payload, &cell.key.element) {
+            _ if self.is_in_ledger => {}
             (Payload::Content(content), _) if content.deleted => self.tombstones += 1,
             (Payload::Content(_), _) => self.values += 1,
             (_, Element::Member(_)) => self.members += 1,
@@ -54,7 +64,7 @@ impl fmt::Display for Summary {
         let created = UNIX_EPOCH + Duration::from_secs(self.header.created_seconds.min(SECONDS_MAX));
         writeln!(f, "created: {}", httpdate::fmt_http_date(created))?;
         writeln!(f, "release: {}", shown(self.header.release.as_bytes()))?;
-        writeln!(f, "objects: {}", self.records.objects)?;
+        writeln!(f, "objects: {}", self.objects)?;
         writeln!(f, "plain values: {}", self.values)?;
         writeln!(f, "tombstones: {}", self.tombstones)?;
         writeln!(f, "members of sets: {}", self.members)?;

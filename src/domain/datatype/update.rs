@@ -24,6 +24,9 @@ pub enum UpdateError {
     /// Without a context, the update removes a field that is not in the map.
     #[error("the map has no such field")]
     FieldNotPresent(FieldName),
+    /// The update must add only new fields, and one of its fields exists.
+    #[error("the map has this field already")]
+    FieldExists,
     /// The counter would leave the range of a 64-bit signed integer. For a read, a merge or an import has taken it there.
     #[error("the counter would overflow 64 bits")]
     CounterOverflow,

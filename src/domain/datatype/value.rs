@@ -67,6 +67,16 @@ pub trait ValueSink {
     fn take_field_start(&mut self, name: &[u8], kind: FieldKind) -> Result<(), Full> {
         self.take(Part::FieldStart(&FieldName { name: Bytes::copy_from_slice(name), kind }))
     }
+
+    /// How many more bytes it can take. `None` if it has no limit, or has taken a part that it cannot represent.
+    #[doc(hidden)]
+    fn room_bytes(&self) -> Option<usize> {
+        None
+    }
+
+    /// Discards all parts, and sets a new limit. A sink that reports its room must implement this.
+    #[doc(hidden)]
+    fn restart(&mut self, _size_bytes_max: usize) {}
 }
 
 /// The type of a value: that of an object, or that of a field of a map.

@@ -6,6 +6,7 @@ use futures_util::future::BoxFuture;
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::condition::Conditions;
 use crate::domain::delta::Delta;
+use crate::domain::dot::Dot;
 use crate::domain::expiry::Expiry;
 use crate::domain::key::ObjectName;
 use crate::domain::object::{self, PutCondition};
@@ -53,6 +54,11 @@ pub(in crate::engine) trait Change: Send + Sync {
     /// The cells that [`resolve`](Self::resolve) needs, in order.
     fn selections(&self, _write: &Write<'_>) -> Vec<Selection> {
         Selection::values()
+    }
+
+    /// What the change would do to the object's data type if it came from a new actor with this dot.
+    fn preview(&self, _write: &Write<'_>, dot: Dot, _seen: LiveCells) -> Result<Delta, EngineError> {
+        Ok(Delta { dot, puts: Vec::new(), floors: Vec::new() })
     }
 
     /// Checks the conditions and computes the delta. This is called once, while the object is locked.

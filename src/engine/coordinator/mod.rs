@@ -5,6 +5,7 @@
 
 mod change;
 mod permit;
+mod result;
 mod transaction;
 
 use std::pin::pin;
@@ -19,6 +20,7 @@ use super::reads::unhurried;
 use super::{EngineError, SyncOnDrop};
 use crate::domain::datatype::UpdateError;
 use crate::domain::datatype::condition::Conditions;
+use crate::domain::datatype::value::ValueSink;
 use crate::domain::expiry::Expiry;
 use crate::domain::object::ObjectError;
 use crate::domain::precondition::Unmet;
@@ -58,12 +60,13 @@ pub(super) struct Coordinator<'a> {
 }
 
 impl<'a> Coordinator<'a> {
-    /// Runs a write. The rarely used steps are boxed, because their futures are large.
+    /// Runs a write, unless the sink for its result could not take that result. The rarely used steps are boxed, because their futures are large.
     pub(super) async fn run(
         &mut self,
         write: &mut Write<'a>,
         change: &mut (impl Change + ?Sized),
         key: Option<KeyedWrite<'a>>,
+        result: Option<&mut (dyn ValueSink + Send + '_)>,
         receipt: &mut Receipt,
     ) -> Result<Ending, EngineError> {
         let validated = change.validate(write);
@@ -91,6 +94,9 @@ impl<'a> Coordinator<'a> {
             }
             if let Some(preparing) = change.prepare(write) {
                 preparing.await?;
+            }
+            if let Some(sink) = result {
+                Box::pin(result::check(write, change, sink, receipt)).await?;
             }
             if let Some(datacenters) = datacenters {
                 Box::pin(self.prepare_remote(write, datacenters)).await?;

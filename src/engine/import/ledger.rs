@@ -1,5 +1,6 @@
-//! The ledger of imports and merges: what they have copied, and how far they are. Its entries are objects of a bucket
-//! type that nobody can create. So no client sees them, and both stores and all backups keep them.
+//! The ledger of imports and merges: what they have copied, and how far they are. It also has the marks on buckets. Its
+//! entries are objects of a bucket type that nobody can create. So no client sees them, and both stores and all backups
+//! keep them.
 
 use bytes::Bytes;
 
@@ -41,6 +42,11 @@ pub(crate) enum Topic<'a> {
     },
     /// The [offsets](crate::domain::stranded) of an object's counters.
     Offsets(&'a ObjectName),
+    /// A [mark](crate::engine::marks) on a bucket. The mark is a capital letter.
+    Mark {
+        bucket: &'a BucketName,
+        mark: u8,
+    },
 }
 
 impl Topic<'_> {
@@ -51,6 +57,13 @@ impl Topic<'_> {
             (entry.bucket.bucket_type == LEDGER_TYPE && group.starts_with(b"o")).then(|| group.slice(1..))?;
         let bucket_type = take_bytes(&mut bucket)?;
         Some(ObjectName { bucket: BucketName { bucket_type, bucket }, key: entry.key.clone() })
+    }
+
+    /// The bucket and its mark, if this ledger entry is a mark.
+    pub(crate) fn marked_bucket(entry: &ObjectName) -> Option<(BucketName, u8)> {
+        let mark = *entry.bucket.bucket.first().filter(|letter| letter.is_ascii_uppercase())?;
+        let bucket_type = take_bytes(&mut entry.bucket.bucket.slice(1..))?;
+        Some((BucketName { bucket_type, bucket: entry.key.clone() }, mark))
     }
 
     pub(in crate::engine) fn name(self) -> ObjectName {
@@ -64,6 +77,7 @@ impl Topic<'_> {
             Self::MergedUntil { history, bucket_type } => (b'm', bucket_type, none, format!("{history:016x}").into()),
             Self::Skipped { history, position } => (b'k', none, none, format!("{history:016x}-{position}").into()),
             Self::Offsets(name) => (b'c', &name.bucket.bucket_type, &name.bucket.bucket, name.key.clone()),
+            Self::Mark { bucket, mark } => (mark, &bucket.bucket_type, none, bucket.bucket.clone()),
         };
         let mut group = vec![letter];
         put_bytes(bucket_type, &mut group);

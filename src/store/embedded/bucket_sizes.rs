@@ -17,7 +17,7 @@ use super::tree::pieces;
 use super::tree::table_set::TableSet;
 use super::tree::view::Range;
 use crate::domain::cell::Path;
-use crate::domain::key::{BucketName, prefix_end};
+use crate::domain::key::{BucketName, LEDGER_TYPE, prefix_end};
 use crate::support::receipt::StoreError;
 use crate::support::sorting::DynSort;
 use crate::support::telemetry::top::snapshot::{BucketSize, DiskUsage, ROWS_MAX, bucket_text};
@@ -40,7 +40,7 @@ pub(super) fn estimate(set: &TableSet, is_stopping: &dyn Fn() -> bool) -> Result
     let objects = (OBJECTS_MAX / buckets.len().max(1)).clamp(1, BUCKET_OBJECTS_MAX);
     let all_spread_bytes = extents.bytes(&[SIBLINGS])? + extents.bytes(&[CELLS])? + extents.bytes(&[pieces::MARK])?;
     let mut measured = Vec::new();
-    for bucket in buckets {
+    for bucket in buckets.into_iter().filter(|bucket| bucket.bucket_type != LEDGER_TYPE) {
         if is_stopping() {
             return Err(StoreError::Closed);
         }

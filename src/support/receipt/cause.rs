@@ -177,6 +177,7 @@ words! {
     DeadlineMistake {
         Milliseconds = "looks like milliseconds",
         Duration = "looks like a duration",
+        Unset = "is before September 2001 and so looks like an unset time",
         Other = "is not a valid time",
     }
 }

@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn every_cause_comes_back_and_no_failure_passes_for_one() {
-        let deadlines = [Milliseconds, Duration, Other].map(|mistake| Cause::InvalidDeadline { mistake });
+        let deadlines = [Milliseconds, Duration, Unset, Other].map(|mistake| Cause::InvalidDeadline { mistake });
         let shortfalls = [R, Pr, W, Dw, Pw].map(|quorum| Cause::Shortfall { quorum, wanted: 3, had: 2 });
         let others = [
             Cause::LongNames { bytes_max: 1024 },

@@ -183,7 +183,7 @@ metrics! { pub static {
 }
 // New ones go here.
 pub(crate) static {
-    MAP_OP_GUESSES: Counter, "ombak_map_op_guesses_total", [], "map updates without a context that could mean either a removal (released `MapOp` layout) or an addition (preview layout); the server treated them as removals";
+    MAP_OP_GUESSES: Counter, "ombak_map_op_guesses_total", [], "map updates that could mean a removal (released `MapOp` layout) or an addition (preview layout), and that the server decided by their bucket and context, or refused";
     CLOCK_JUMP: Gauge, "ombak_clock_jump_seconds", [], "size of a recent jump of the system clock that the server does not fully trust yet, otherwise 0";
     CONNECTIONS_BLOCKED: Gauge, "ombak_connections_blocked", ["door"], "1 while new clients wait because of the connection limit";
     LOG_LINES_DROPPED: Counter, "ombak_log_lines_dropped_total", ["reason"], "log lines dropped as `blocked` or `repeated`";

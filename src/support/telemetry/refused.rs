@@ -35,19 +35,11 @@ pub(crate) fn frame(peer: Option<SocketAddr>, reason: &str) {
     }
 }
 
-/// Logs that the layout of a `MapOp` was guessed.
-pub(crate) fn guess(peer: Option<SocketAddr>) {
+/// Logs that a `MapOp` was refused, because its layout is unknown.
+pub(crate) fn map_op(peer: Option<SocketAddr>, reason: &dyn Display) {
     static LIMIT: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);
     if let Some((peer, suppressed)) = peer.and_then(|peer| Some((peer, LIMIT.admit(peer.ip(), "", Instant::now())?))) {
-        tracing::warn!(
-            target: "ombak::telemetry::refused",
-            peer = peer.to_string(),
-            suppressed,
-            "the layout of a MapOp was guessed: the map update could mean either `removes` (released protocol) or \
-             `adds` (preview protocol), and the server chose `removes`. If the client meant `adds`, connect the \
-             client to the pbc_preview_listen address. If the client meant `removes`, send a context or set \
-             map_op_layout = \"released\" to silence this warning"
-        );
+        tracing::warn!(target: "ombak::telemetry::refused", peer = peer.to_string(), suppressed, "{reason}");
     }
 }
 

@@ -6,7 +6,7 @@ use std::process::{Output, Stdio};
 use serde_json::{Value as Json, json};
 
 use super::run;
-use crate::support::{GUESSED, Server, frame, hex, http_get, ombak, text};
+use crate::support::{AMBIGUOUS, Server, frame, hex, ombak, text};
 
 const KEY: &str = r#"type: "maps" bucket: "b" key: "k""#;
 const FILL: &str = r#"op { map_op { updates { field { name: "s" type: SET } set_op { adds: "x" } } } }"#;
@@ -105,7 +105,7 @@ fn a_printed_context_goes_into_the_next_line() {
     writeln!(input, "DtUpdateReq {KEY} {context} {}", ADDS.replace("adds", "removes")).unwrap();
     drop(input);
     assert!(call.wait().unwrap().success());
-    assert_eq!((fields(&server), server.logged(GUESSED).len()), (json!({"s_set": ["y"]}), 0));
+    assert_eq!((fields(&server), server.logged(AMBIGUOUS).len()), (json!({"s_set": ["y"]}), 0));
 }
 
 #[test]
@@ -119,65 +119,52 @@ fn codes_and_fields_are_described() {
 }
 
 #[test]
-fn the_preview_listener_adds_where_the_default_one_guesses_and_warns() {
+fn call_sends_adds_and_removes_so_that_no_listener_misreads_them() {
     let server = Server::start_with(&[("OMBAK_PBC_PREVIEW_LISTEN", "127.0.0.1:0")]);
     let status = server.printed(&["status"]);
     let preview = status.split_once("the preview layout on ").unwrap().1.lines().next().unwrap();
-    let guesses = || {
-        let metrics = http_get(server.http.unwrap(), "/metrics", &[]).1;
-        metrics.lines().find_map(|line| line.strip_prefix("ombak_map_op_guesses_total ")).unwrap().to_owned()
-    };
     let (fill, adds) = (format!("{KEY} {FILL}"), format!("{KEY} {ADDS}"));
     server.printed(&["pbc", "call", "DtUpdateReq", &fill]);
     let mut call = ombak();
     call.env("OMBAK_PBC_PREVIEW_LISTEN", preview).env("OMBAK_PBC_LISTEN", server.address.to_string());
     let output = call.args(["pbc", "call", "--preview", "DtUpdateReq", &adds]).output().unwrap();
     assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
-    assert_eq!((fields(&server), guesses()), (json!({"s_set": ["x"]}), "0".to_owned()));
     assert_eq!(server.ombak(&["pbc", "call", "--host", preview, "DtUpdateReq", &fill]).status.code(), Some(1));
     let removes = adds.replace("adds", "removes");
-    let mut call = ombak();
-    call.env("OMBAK_PBC_PREVIEW_LISTEN", preview).args(["pbc", "call", "--host", preview, "DtUpdateReq", &removes]);
-    assert!(text(&call.output().unwrap().stderr).contains("`removes` as `adds`"));
+    let refused = server.ombak(&["pbc", "call", "--host", preview, "DtUpdateReq", &removes]);
+    assert!(text(&refused.stdout).contains("only Preview is accepted"), "{refused:?}");
 
     let refused = server.ombak(&["pbc", "call", "--preview", "DtUpdateReq", &adds]);
-    assert!(refused.status.code() == Some(1) && text(&refused.stderr).contains("not sent"), "{refused:?}");
-    assert_eq!(fields(&server), json!({"s_set": ["x"]}));
-
-    let mut call = ombak();
-    call.arg("--data-dir").arg(&server.data_dir).args(["pbc", "call", "--preview", "DtUpdateReq", "-"]);
-    let requests = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&requests, format!("{}\n{adds}\n", fill.replace("maps", "none"))).unwrap();
-    let refused =
-        call.env("OMBAK_PBC_LISTEN", server.address.to_string()).stdin(requests.reopen().unwrap()).output().unwrap();
-    assert!(
-        text(&refused.stdout).contains("RpbErrorResp") && text(&refused.stderr).contains("not sent"),
-        "{refused:?}"
-    );
-
+    assert!(refused.status.code() == Some(1) && text(&refused.stdout).contains(AMBIGUOUS), "{refused:?}");
+    let fetched = server.printed(&["pbc", "call", "DtFetchReq", KEY]);
+    let with_context = format!("{adds} {}", fetched.lines().find(|line| line.starts_with("  context: ")).unwrap());
     let host = server.address.to_string();
-    for command in [&["encode"][..]].into_iter().chain([&["call", "--host", &host][..]; 7]) {
-        let output = server.ombak(&[&["pbc"], command, &["--preview", "DtUpdateReq", &adds]].concat());
-        assert!(text(&output.stderr).contains("may misread them as `removes`"), "{output:?}");
+    for command in [&["call"][..], &["call", "--host", &host]] {
+        let refused = server.ombak(&[&["pbc"], command, &["--preview", "DtUpdateReq", &with_context]].concat());
+        assert!(refused.status.code() == Some(1) && text(&refused.stderr).contains("not sent"), "{refused:?}");
     }
-    assert_eq!((fields(&server), guesses(), server.logged(GUESSED).len()), (json!({}), "7".to_owned(), 5));
-    assert!(server.ombak(&["pbc", "encode", "--preview", "DtUpdateReq", &fill]).stderr.is_empty());
+    assert_eq!((fields(&server), server.logged(AMBIGUOUS).len()), (json!({"s_set": ["x"]}), 1));
+    let warning = |request| text(&server.ombak(&["pbc", "encode", "--preview", "DtUpdateReq", request]).stderr);
+    assert!(warning(&with_context).contains("may misread them as `removes`") && warning(&adds).is_empty());
+
+    server.printed(&["pbc", "call", "DtUpdateReq", &removes]);
+    assert_eq!(fields(&server), json!({}));
 }
 
 #[test]
-fn under_the_preview_layout_adds_are_sent_and_released_removes_are_not() {
+fn under_the_preview_layout_adds_are_applied_and_released_removes_are_not() {
     let server = Server::start_with(&[("OMBAK_MAP_OP_LAYOUT", "preview")]);
     let host = server.address.to_string();
     let run = |arguments: &[&str]| {
         let mut command = ombak();
         let output =
             command.env("OMBAK_MAP_OP_LAYOUT", "preview").env("OMBAK_PBC_LISTEN", &host).args(arguments).output();
-        output.map(|output| (output.status.code().unwrap(), text(&output.stderr))).unwrap()
+        output.map(|output| (output.status.code().unwrap(), text(&[output.stdout, output.stderr].concat()))).unwrap()
     };
     let (adds, remove) = (format!("{KEY} {ADDS}"), ["update", "maps/b", "k", r#"{"remove":["t_set"]}"#]);
-    assert_eq!(run(&["pbc", "call", "--preview", "DtUpdateReq", &adds]), (0, String::new()));
+    assert_eq!(run(&["pbc", "call", "--preview", "DtUpdateReq", &adds]), (0, "DtUpdateResp\n".to_owned()));
     let (code, told) = run(&["pbc", "call", "DtUpdateReq", &adds.replace("adds", "removes").replace("\"s\"", "\"t\"")]);
-    assert!(code == 1 && told.contains("not sent"), "{told}");
+    assert!(code == 1 && told.contains("only Preview is accepted"), "{told}");
     assert_eq!((run(&remove).0, fields(&server)), (1, json!({"s_set": []})));
     let (code, told) = run(&[&remove[..], &["--host", &host]].concat());
     assert!(code == 1 && told.contains("--preview") && told.contains("only Preview is accepted"), "{told}");
@@ -212,11 +199,11 @@ fn a_frame_that_makes_no_sense_is_logged() {
 }
 
 #[test]
-fn update_removes_a_field_without_a_layout_warning() {
+fn update_removes_a_field_without_a_context() {
     let server = Server::start();
     server.printed(&["update", "maps/b", "k", r#"{"update":{"n_counter":1}}"#]);
     server.printed(&["update", "maps/b", "k", r#"{"remove":"n_counter"}"#]);
-    assert_eq!((fields(&server), server.logged(GUESSED).len()), (json!({}), 0));
+    assert_eq!((fields(&server), server.logged(AMBIGUOUS).len()), (json!({}), 0));
 }
 
 #[test]

@@ -30,22 +30,44 @@ fn with_large_set() -> Server {
 }
 
 #[test]
-fn an_error_after_the_write_says_that_it_was_applied() {
+fn a_write_whose_result_cannot_be_returned_is_not_applied() {
     let server = with_large_set();
-    let applied =
-        "the update was applied, but its result cannot be returned: the value exceeds the response size limit";
+    let too_large = "the value exceeds the response size limit";
     let returning =
         |op| Request::DtUpdate(Box::new(DtUpdateReq { return_body: Some(true), ..update_req("sets", "k", op) }));
+    let count = || server.printed(&["inspect", "sets/b", "k", "count"]).replace(|it: char| !it.is_numeric(), "");
     let mut connection = server.connect();
-    assert_eq!(connection.refused(&returning(set(&["a"], &[]))), applied);
+    assert_eq!(connection.refused(&returning(set(&["a"], &[]))), too_large);
     assert_eq!(connection.refused(&returning(set(&[], &["z"]))), r#"{precondition,{not_present,<<"z">>}}"#);
-    expect(
-        500,
-        applied,
-        &ask(&server, "POST /types/sets/buckets/b/datatypes/k?returnbody=true", &[JSON], r#"{"add":"b"}"#),
-    );
-    assert_eq!(server.printed(&["inspect", "sets/b", "k", "count"]), "{\n  \"count\": 7\n}\n");
-    expect(500, applied, &ask(&server, "PUT /types/sets/buckets/b/keys/k?returnbody=true", &[TEXT], "v"));
+    for (status, request, content_type, body) in [
+        (500, "POST /types/sets/buckets/b/datatypes/k?returnbody=true", JSON, r#"{"add":"b"}"#),
+        (500, "PUT /types/sets/buckets/b/keys/k?returnbody=true", TEXT, "v"),
+        (422, "POST /v1/types/sets/buckets/b/keys/k?return_body=true", JSON, r#"{"add":"b"}"#),
+    ] {
+        let answer = ask(&server, request, &[content_type], body);
+        assert!(answer.contains(too_large) && !answer.contains("applied"), "{answer}");
+        expect_status(status, &answer);
+    }
+    assert_eq!(count(), "5");
+    assert!(!server.printed(&["export", "sets/b"]).contains("siblings"));
+
+    // The result counts, and not the size before the write.
+    let [first, second] = ["0", "1"].map(|digit| digit.repeat(50_000));
+    assert_eq!(connection.refused(&returning(set(&[], &[&first]))), too_large);
+    assert!(matches!(connection.ask(&returning(set(&["a"], &[&first, &second]))), Reply::DtUpdate(_)));
+    assert_eq!(connection.refused(&returning(set(&[&first], &[]))), too_large);
+    assert!(matches!(connection.ask(&returning(set(&[&first[..49_000]], &[]))), Reply::DtUpdate(_)));
+    assert_eq!(count(), "5");
+}
+
+#[test]
+fn an_update_whose_result_is_not_text_is_not_applied_over_http() {
+    let server = Server::start();
+    let body = r#"{"update":{"r_register":{"base64":"/w=="}}}"#;
+    expect_status(204, &ask(&server, "POST /v1/types/maps/buckets/b/keys/k", &[JSON], body));
+    let update = |body| ask(&server, "POST /types/maps/buckets/b/datatypes/k?returnbody=true", &[JSON], body);
+    expect(500, "UTF-8", &update(r#"{"update":{"n_counter":1}}"#));
+    expect(200, r#""n_counter":1,"#, &update(r#"{"update":{"n_counter":1,"r_register":"text"}}"#));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The two layouts of `MapOp` on the wire, byte for byte (`riak-behaviour.md#map-operations`).
 
+use crate::dumps::{embedded, restore, restored, succeeded};
 use crate::support::{Connection, Server, error_frame, ombak, text, unhex};
 
 /// Remove f(set) and enable f(flag), as released clients send it (`riak-behaviour.md#map-operations`). The outer
@@ -95,11 +96,10 @@ fn each_request_may_show_another_layout() {
 #[test]
 fn without_evidence_the_connection_remembers() {
     let server = Server::start();
-    // A new connection reads field 1 as released clients mean it.
-    let mut fresh = server.connect();
-    with_set(&mut fresh, "61", "12");
-    apply(&mut server.connect(), "61", NO_EVIDENCE);
-    expect_value(&mut fresh, "61", EMPTY);
+    let mut released = server.connect();
+    with_set(&mut released, "61", "12");
+    apply(&mut released, "61", NO_EVIDENCE);
+    expect_value(&mut released, "61", EMPTY);
 
     // This connection has used the preview layout, so field 1 is now an add. It changes no field that exists, and makes
     // a missing one.
@@ -111,7 +111,7 @@ fn without_evidence_the_connection_remembers() {
     expect_value(&mut preview, "63", "51 1003 1a09 1a07 0a05 0a0166 1002");
 
     // The other connection still uses the released layout.
-    apply(&mut server.connect(), "62", NO_EVIDENCE);
+    apply(&mut released, "62", NO_EVIDENCE);
     expect_value(&mut preview, "62", EMPTY);
 
     // The connection now shows the released layout, and the server follows it from here on.
@@ -119,6 +119,25 @@ fn without_evidence_the_connection_remembers() {
     with_set(&mut preview, "64", "12");
     apply(&mut preview, "64", NO_EVIDENCE);
     expect_value(&mut preview, "64", EMPTY);
+}
+
+#[test]
+fn a_restored_server_and_a_promoted_standby_know_the_layouts_of_a_bucket() {
+    let dir = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", dir.path().join("archive").display());
+    let mut primary = Server::start_on(&dir.path().join("primary"), &[("OMBAK_ARCHIVE_URL", &url)]);
+    with_set(&mut primary.connect(), "6b", "1a");
+    let dump = primary.ombak(&["backup", "--to", "-"]).stdout;
+    let summary = succeeded(restore(embedded(&dir.path().join("unused")), &dump, &["--verify"]));
+    assert!(summary.contains("objects: 1\nplain values: 0\n"), "{summary}");
+    let mut standby = Server::start_on(&dir.path().join("standby"), &[("OMBAK_STANDBY_OF_ARCHIVE", &url)]);
+    standby.printed(&["promote", "--lossless"]);
+    for server in [&restored(&dir.path().join("restored"), &dump), &standby] {
+        apply(&mut server.connect(), "6b", NO_EVIDENCE);
+        expect_value(&mut server.connect(), "6b", SET_ONLY);
+    }
+    // A promotion is logged as a warning.
+    drop((primary.warnings(), standby.warnings()));
 }
 
 #[test]
@@ -131,7 +150,7 @@ fn preview_adds_make_empty_fields() {
 
 #[test]
 fn a_remove_alone_fails_for_what_is_not_there() {
-    let server = Server::start();
+    let server = Server::start_with(&[("OMBAK_MAP_OP_LAYOUT", "released")]);
     let request = unhex(&update("6b", NO_EVIDENCE));
     let refusal = error_frame(r#"{precondition,{not_present,{<<"f">>,riak_dt_orswot}}}"#);
     assert_eq!(server.connect().call(request[0], &request[1..]), refusal);

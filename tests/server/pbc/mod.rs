@@ -1,6 +1,7 @@
 //! Riak's Protocol Buffers API, tested through its socket.
 
 mod absent_fields;
+mod ambiguous_layout;
 mod bucket_defaults;
 mod contexts;
 mod framing;

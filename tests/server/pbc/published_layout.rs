@@ -14,13 +14,13 @@ fn the_raw_tcp_example_prints_what_the_readme_says() {
     command.env("OMBAK_PBC_PREVIEW_LISTEN", "off").args(["--pbc-preview", "127.0.0.1:0"]);
     let server = Server::try_spawn(command, &data_dir, &dir.path().join("log")).unwrap();
     let status = server.printed(&["status"]);
-    let port = status.split_once("the preview layout on 127.0.0.1:").unwrap().1.lines().next().unwrap();
+    let preview = status.split_once("the preview layout on 127.0.0.1:").unwrap().1.lines().next().unwrap();
 
     let readme = Path::new("README.md");
     let block = blocks(readme).into_iter().find(|block| block.text.starts_with("python3 examples/raw-tcp/")).unwrap();
-    assert!(block.output.is_some() && block.text.contains("8088"));
-    for _ in 0..2 {
-        let output = unconfigured("sh").args(["-c", &block.text.replace("8088", port)]).output().unwrap();
+    assert!(block.output.is_some() && block.text.contains("8087"));
+    for port in [&server.address.port().to_string(), preview].repeat(2) {
+        let output = unconfigured("sh").args(["-c", &block.text.replace("8087", port)]).output().unwrap();
         expect_output(readme, &block, &output);
     }
 }

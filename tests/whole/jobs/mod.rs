@@ -8,6 +8,7 @@ pub mod copies;
 pub mod deadlines;
 pub mod health;
 pub mod import;
+pub mod layouts;
 pub mod monitors;
 pub mod parts;
 pub mod properties;

@@ -10,7 +10,7 @@ use crate::admin::cli::{CliError, Outcome};
 pub(crate) fn encode(args: &MessageArgs) -> Result<Outcome, CliError> {
     for message in to_encode(args)? {
         let message = message?;
-        if args.layout.preview && message.is_ambiguous() {
+        if message.may_be_misread() {
             warn(AMBIGUOUS);
         }
         if io::stdout().is_terminal() {

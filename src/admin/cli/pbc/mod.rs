@@ -21,9 +21,8 @@ pub(crate) use self::call::call;
 pub(crate) use self::decode::decode;
 pub(crate) use self::encode::encode;
 
-const AMBIGUOUS: &str = "this map update has only `adds`, so a server that does not expect the preview layout may \
-     misread them as `removes`. Start the server with `--pbc-preview ADDRESS`, and send the \
-     update to that address";
+const AMBIGUOUS: &str = "this map update has only `adds` and a context, so a server may misread them as `removes`. \
+     Omit the context, which `adds` do not need";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PbcCommand {

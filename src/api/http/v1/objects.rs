@@ -65,7 +65,9 @@ pub(super) async fn get(call: Call<'_, '_>) -> Result<Response, Problem> {
 }
 
 async fn read(call: Call<'_, '_>, updated: Option<UpdatedObject>) -> Result<Response, Problem> {
-    let size_bytes_max = call.api.shared.service.reply_size_bytes_max;
+    // The size of an updated object was checked before the write. Concurrent writes may have added to it since.
+    let size_bytes_max =
+        call.api.shared.service.reply_size_bytes_max.saturating_mul(1 + usize::from(updated.is_some()));
     let mut value = JsonValue::new(Kind::Root(call.engine.content_data_type(call.name)?), Dialect::Web, size_bytes_max);
     let view = match updated {
         Some(object) => call.engine.read_updated(call.name, object, &mut value, call.receipt).await?,

@@ -8,10 +8,12 @@ use super::call::{Shared, require, text};
 use super::endpoints::READ;
 use crate::api::http::problem::{Code, Problem};
 use crate::api::json::operation::{Parser, TERMS_MAX, check_elements, take_member};
+use crate::api::json::value::JsonValue;
 use crate::api::json::{Dialect, condition, content, literal, shape};
 use crate::domain::content::Content;
 use crate::domain::context::ObjectIdentity;
 use crate::domain::datatype::condition::Conditions;
+use crate::domain::datatype::value::Kind;
 use crate::domain::datatype::{DataType, Operation};
 use crate::domain::deadline;
 use crate::domain::key::ObjectName;
@@ -92,9 +94,15 @@ impl Write {
         receipt: &mut Receipt,
     ) -> Result<Option<UpdatedObject>, Problem> {
         let _turn = shared.engine.turn_to_decode(text_elements(body)).await?;
+        let mut value = match self {
+            Self::Update(_, data_type) | Self::Replace(_, data_type) if guarantees.returns_object => {
+                Some(JsonValue::new(Kind::Root(data_type), Dialect::Web, shared.service.reply_size_bytes_max))
+            }
+            _ => None,
+        };
         let request = self.parse(shared, access, name, body, guarantees)?;
         let lacks_context = lacks_context(&request);
-        match shared.engine.write(name, request, receipt).await? {
+        match shared.engine.write(name, request, value.as_mut().map(|value| value as _), receipt).await? {
             UpdateOutcome::AppliedAndOpened(object) => Ok(Some(object)),
             UpdateOutcome::Unmet(Unmet::Missing(_)) => Ok(None),
             UpdateOutcome::Unmet(unmet) => Err(refusal(unmet, lacks_context)),
@@ -139,7 +147,8 @@ impl Write {
             require(access, READ, name)?;
         }
         let write = Guarantees { refuses_mistakes: true, ..guarantees };
-        let guarantees = UpdateGuarantees { write, conditions, replaces_value, expires_at };
+        let guarantees =
+            UpdateGuarantees { write, conditions, replaces_value, expires_at, adds_only_new_fields: false };
         Ok(WriteRequest { action, guarantees })
     }
 }

@@ -63,13 +63,10 @@ impl Client {
         let op = operation.map(op_of);
         let (op, conditional_op) = if conditions.is_empty() { (op, None) } else { (None, op) };
         let request = Request::DtUpdate(Box::new(DtUpdateReq { op, ..request }));
-        // The server cannot detect the layout of such an operation.
-        let only_removes_fields =
-            matches!(operation, Some(Operation::Map(map)) if map.updates.is_empty() && !map.removes.is_empty());
         // In protobuf, concatenating two messages merges their fields.
         let extension = extended::DtUpdateReq {
             idempotency_key: idempotency_key.cloned(),
-            released_layout: only_removes_fields.then_some(true),
+            released_layout: matches!(operation, Some(Operation::Map(_))).then_some(true),
             require: conditions.iter().map(condition::encode).collect(),
             conditional_op,
             conditional_delete: operation.is_none().then_some(true),

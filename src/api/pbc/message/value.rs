@@ -169,6 +169,17 @@ impl ValueEncoder {
         EncodedValue { reply: self.reply, encoded: self.encoded.into() }
     }
 
+    pub(crate) fn room_bytes(&self) -> usize {
+        self.size_bytes_max.saturating_sub(self.encoded.len())
+    }
+
+    /// Discards all parts, and sets a new limit.
+    pub(crate) fn restart(&mut self, size_bytes_max: usize) {
+        self.size_bytes_max = size_bytes_max;
+        self.encoded.clear();
+        self.entries.clear();
+    }
+
     fn top(&self) -> Numbers {
         match self.reply {
             ValueReply::Fetch => DT_VALUE,

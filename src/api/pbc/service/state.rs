@@ -23,12 +23,13 @@ pub struct Service {
     pub(super) options: ServiceOptions,
     /// `None` if search is off.
     pub(super) search: Option<Search>,
+    pub(super) is_preview_listener: bool,
 }
 
 impl Service {
     /// A service whose clients need no login.
     pub fn new(engine: Engine, options: ServiceOptions) -> Self {
-        Self { engine, logins: None, options, search: None }
+        Self { engine, logins: None, options, search: None, is_preview_listener: false }
     }
 
     pub(crate) fn with_search(self, search: Option<Search>) -> Self {
@@ -43,6 +44,7 @@ impl Service {
     /// Makes it read every `MapOp` in the preview layout.
     pub(crate) fn in_preview_layout(mut self) -> Self {
         self.options.map_op_layout = MapOpLayoutOption::Preview;
+        self.is_preview_listener = true;
         self
     }
 

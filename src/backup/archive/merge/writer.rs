@@ -167,6 +167,9 @@ impl<'a> Writer<'a> {
         let key = overlap.key_for(position, key, &delta);
         let mut write = StrandedWrite { history: self.options.history, position, key, delta, exclusion: None };
         if name.bucket.bucket_type == LEDGER_TYPE {
+            if let Some((bucket, mark)) = Topic::marked_bucket(&name).filter(|_| !self.options.is_dry_run) {
+                self.engine.mark(&bucket, mark).await?;
+            }
             // An import record follows its object. All other entries describe only the other server's store.
             let Some(object) = Topic::recorded_object(&name) else { return Ok(()) };
             write.exclusion = self.postponement(&object);

@@ -128,8 +128,11 @@ impl Resource for Typed {
         let update = Update { operation, context, options: self.replicas.write };
         let mut value = JsonValue::new(Kind::Root(data_type), Dialect::Riak, ask.api.service.reply_size_bytes_max);
         let sink = self.returns_body.then_some(&mut value as _);
-        let outcome = ask.api.engine.update_with(&name, &bucket, update, &guarantees.into(), sink, ask.receipt).await?;
-        let context = outcome.into_result()?;
+        let outcome = ask.api.engine.update_with(&name, &bucket, update, &guarantees.into(), sink, ask.receipt).await;
+        if value.has_gaps() {
+            return Err(NotText.into());
+        }
+        let context = outcome?.into_result()?;
 
         let shown = if self.returns_body { self.show(data_type, value, &name, context)? } else { Vec::new() };
         let mut response = match (self.returns_body, &self.key) {

@@ -19,6 +19,12 @@ pub enum MapOpError {
         /// The layout of the operation.
         found: MapOpLayout,
     },
+    /// The operation has only field 1, and nothing shows which layout the client means.
+    #[error(
+        "ambiguous MapOp: field 1 means `removes` in the released layout and `adds` in the preview layout, so nothing \
+         was changed. Include an update in the same message, or set map_op_layout on the server"
+    )]
+    Ambiguous,
     /// The operations are nested too deep.
     #[error("map operations are nested more than {depth_max} levels deep")]
     TooDeep {

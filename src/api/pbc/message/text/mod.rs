@@ -77,6 +77,20 @@ impl AnyMessage {
         map_op(self.code, &self.payload()).is_some_and(|op| op.is_ambiguous())
     }
 
+    /// Whether a server may read the `adds` of this request as `removes`.
+    pub(crate) fn may_be_misread(&self) -> bool {
+        let context = self.fields.get_field_by_name("context");
+        let has_context = context.as_deref().and_then(Value::as_bytes).is_some_and(|context| !context.is_empty());
+        self.layout == MapOpLayout::Preview && has_context && self.is_ambiguous()
+    }
+
+    /// Declares the released layout, if the request needs that to be understood.
+    pub(crate) fn declare_layout(&mut self) {
+        if self.layout == MapOpLayout::Released && self.is_ambiguous() {
+            self.fields.set_field_by_name("released_layout", Value::Bool(true));
+        }
+    }
+
     /// Whether no further reply to this request follows after `reply`.
     pub(crate) fn is_ended_by(&self, reply: &Self) -> bool {
         self.flag("stream") == Some(false) || reply.flag("done") != Some(false)

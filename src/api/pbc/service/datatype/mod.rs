@@ -1,5 +1,6 @@
 //! Requests about data types.
 
+mod ambiguous;
 pub(super) mod counter;
 pub(super) mod fetch;
 mod operation;

@@ -2,8 +2,8 @@
 //! (`riak-behaviour.md#update`).
 
 use super::counter::increment;
-use super::operation::{LayoutHints, operation};
-use super::{refusal, untyped};
+use super::operation::{Layout, operation};
+use super::{ambiguous, refusal, untyped};
 use crate::api::pbc::message::generated::DtUpdateResp;
 use crate::api::pbc::message::generated::extended::DtUpdateReq;
 use crate::api::pbc::message::value::{EncodedReply, ValueReply};
@@ -13,7 +13,7 @@ use crate::api::pbc::service::outcome::Outcome;
 use crate::api::pbc::service::refusal::{Defect, Refusal};
 use crate::api::pbc::service::{ClientState, Service};
 use crate::api::riak::{ReplyValue, datatype};
-use crate::domain::datatype::DataType;
+use crate::domain::datatype::{DataType, Operation, UpdateError};
 use crate::domain::idempotency::IdempotencyKey;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::{
@@ -51,17 +51,33 @@ pub(in crate::api::pbc::service) async fn update(
 
     let (options, return_body) = (write_options(&request), request.return_body());
     let bucket = datatype::bucket(&service.engine, &bucket_name).map_err(refused_in(&bucket_name))?;
-    let hints = LayoutHints { declares_released: request.released_layout(), has_context: request.context.is_some() };
-    let operation = operation(service, state, request.op, hints)?;
+    let declares_released = request.released_layout();
+    let (mut operation, layout) = operation(service, state, request.op, declares_released)?;
     let data_type = bucket.data_type().map_err(refused_in(&bucket_name))?;
     guarantees.conditions = condition::decode(request.require, data_type)?;
     let name = name_to_write(bucket_name, request.key)?;
+    match (layout, &mut operation) {
+        _ if data_type != DataType::Map => {}
+        (Layout::Known(layout), _) if !service.engine.remembers_mark(&name.bucket, ambiguous::mark(layout)) => {
+            Box::pin(service.engine.mark(&name.bucket, ambiguous::mark(layout))).await?;
+        }
+        (Layout::Ambiguous, Operation::Map(operation)) => {
+            let has_context = request.context.as_ref().is_some_and(|context| !context.is_empty());
+            let place = (&name.bucket, state.caller.peer);
+            Box::pin(ambiguous::decide(&service.engine, place, (operation, has_context), &mut guarantees)).await?;
+        }
+        _ => {}
+    }
 
     let update = Update { operation, context: request.context, options };
     let mut value = ReplyValue::new(data_type, ValueReply::Update, service.options.reply_size_bytes_max);
     let sink = return_body.then_some(&mut value as _);
     let outcome = service.engine.update_with(&name, &bucket, update, &guarantees, sink, receipt).await;
-    let context = match outcome.map_err(refused_in(&name.bucket))? {
+    let outcome = outcome.map_err(|error| match error {
+        EngineError::Update(UpdateError::FieldExists) => ambiguous::refuse(state.caller.peer),
+        other => refused_in(&name.bucket)(other),
+    });
+    let context = match outcome? {
         UpdateOutcome::Applied | UpdateOutcome::AppliedAndOpened(_) => None,
         UpdateOutcome::AppliedAndRead(seen) => datatype::context(&name, data_type, &seen, request.include_context),
         UpdateOutcome::Unmet(unmet) => return Err(unmet.into()),
