@@ -59,7 +59,7 @@ pub fn ombak() -> Command {
     command
 }
 
-/// A command that inherits no environment variable which `ombak` would read as configuration.
+/// A command for which `ombak` reads no configuration from the environment or from `/etc/ombak`.
 pub fn unconfigured(program: impl AsRef<std::ffi::OsStr>) -> Command {
     let mut command = Command::new(program);
     for (name, _) in std::env::vars_os() {
@@ -67,6 +67,7 @@ pub fn unconfigured(program: impl AsRef<std::ffi::OsStr>) -> Command {
             command.env_remove(name);
         }
     }
+    command.env("OMBAK_CONFIG", "");
     command
 }
 
@@ -393,7 +394,7 @@ pub fn broken_pipe() -> Stdio {
 pub fn serve(data_dir: &Path) -> Command {
     // On macOS, the default of 256 is too low for the clients of concurrent tests.
     raise_open_files_limit();
-    // The server warns if others can read its data directory, and this is often the case for a copy.
+    // Earlier releases warn if others can read the data directory, and this is often the case for a copy.
     if data_dir.is_dir() {
         std::fs::set_permissions(data_dir, std::fs::Permissions::from_mode(0o700)).unwrap();
     }

@@ -10,6 +10,8 @@
 # Callers set a trap on EXIT that calls kill_server, so that no server outlives its script.
 
 SERVER_PID=
+# An empty value keeps commands from reading /etc/ombak/ombak.toml.
+export OMBAK_CONFIG=${OMBAK_CONFIG:-}
 
 need_program() {
     OMBAK=${OMBAK:-$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)/target/release/ombak}

@@ -193,7 +193,7 @@ pub(super) fn hide_memory() {
 }
 
 /// Creates a missing data directory that only its owner can read. The embedded store restricts an existing one.
-pub(super) fn check_data_dir(path: &Path) {
+pub(super) fn create_data_dir(path: &Path) {
     // If this fails, the store fails later and reports the reason.
     let _ = DirBuilder::new().recursive(true).mode(0o700).create(path);
 }

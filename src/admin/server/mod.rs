@@ -108,7 +108,7 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
     }
     let (etcd, archives) = (group::etcd_options(effective)?, Archives::of(effective)?);
     let Preflight { files, sockets, limits } = Preflight::run(effective).await?;
-    guard::check_data_dir(&config.data_dir);
+    guard::create_data_dir(&config.data_dir);
     let (opening, is_embedded) = (Opening::new(&archives, effective), matches!(host, Host::Program { .. }));
     let store = tokio::select! {
         biased;

@@ -252,8 +252,8 @@ impl<'a> Conversion<'a> {
         if file.get(KEY).is_some_and(|value| value.eq_ignore_ascii_case("active")) {
             self.left.retain(|(key, _)| *key != KEY);
             self.notes.push(format!(
-                "{KEY}: Ombak has no anti-entropy trees. Each anti-entropy fold either works on the stored objects or \
-                 fails with status 501, so test the jobs that use folds"
+                "{KEY}: Ombak refuses anti-entropy folds with status 501. Jobs that count, list or erase data with \
+                 them must use key listings, index queries or expiry instead"
             ));
         }
     }
