@@ -265,11 +265,16 @@ pub fn recovery_of_0_4_0() -> impl Iterator<Item = &'static Block> {
     page.unwrap().blocks.iter().filter(|block| block.text.contains("stranded.jsonl"))
 }
 
+/// The raw TCP example of each README. `pbc/published_layout.rs` runs them.
+pub fn raw_tcp_examples() -> impl Iterator<Item = &'static Block> {
+    PAGES.iter().flat_map(|page| &page.blocks).filter(|block| block.text.starts_with("python3 examples/raw-tcp/"))
+}
+
 /// The other tests read the current manual, so they cover a released example only as long as that manual has it.
 #[test]
 fn no_released_example_loses_its_test() {
     for (page, block) in retired_examples().filter(|(page, block)| page.needs_another_test(block)) {
-        let is_run = recovery_of_0_4_0().any(|tested| tested.text == block.text);
+        let is_run = recovery_of_0_4_0().chain(raw_tcp_examples()).any(|tested| tested.text == block.text);
         assert!(is_run || page.differs_deliberately(block), "{}: nobody runs\n{}", page.name().display(), block.text);
     }
 }

@@ -3,7 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use crate::examples::{blocks, expect_output};
+use crate::documents::raw_tcp_examples;
+use crate::examples::expect_output;
 use crate::support::{Server, serve, unconfigured};
 
 #[test]
@@ -16,12 +17,11 @@ fn the_raw_tcp_example_prints_what_the_readme_says() {
     let status = server.printed(&["status"]);
     let preview = status.split_once("the preview layout on 127.0.0.1:").unwrap().1.lines().next().unwrap();
 
-    let readme = Path::new("README.md");
-    let block = blocks(readme).into_iter().find(|block| block.text.starts_with("python3 examples/raw-tcp/")).unwrap();
-    assert!(block.output.is_some() && block.text.contains("8087"));
-    for port in [&server.address.port().to_string(), preview].repeat(2) {
-        let output = unconfigured("sh").args(["-c", &block.text.replace("8087", port)]).output().unwrap();
-        expect_output(readme, &block, &output);
+    assert!(raw_tcp_examples().any(|block| block.text.contains("8087")));
+    for block in raw_tcp_examples().chain(raw_tcp_examples()) {
+        let command = block.text.replace("8087", "MAIN").replace("8088", preview);
+        let command = command.replace("MAIN", &server.address.port().to_string());
+        expect_output(Path::new("README.md"), block, &unconfigured("sh").args(["-c", &command]).output().unwrap());
     }
 }
 

@@ -159,7 +159,7 @@ impl Batch<'_> {
             let mut receipt = Receipt::default();
             let made = async {
                 let (write, guarantees) = self.plan(item, name, &Guarantees { idempotency_key, ..of_batch.clone() })?;
-                write.make(self.shared, self.access, name, item.body.as_bytes(), guarantees, &mut receipt).await
+                write.make(self.shared, self.access, name, item.body.as_bytes(), (guarantees, None), &mut receipt).await
             };
             (made.await, receipt)
         };

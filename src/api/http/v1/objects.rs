@@ -64,11 +64,15 @@ pub(super) async fn get(call: Call<'_, '_>) -> Result<Response, Problem> {
     read(call, None).await
 }
 
+/// A sink for the value of the object, which takes this many times the limit on a response.
+fn sink(call: &Call<'_, '_>, times: usize) -> Result<JsonValue, Problem> {
+    let size_bytes_max = call.api.shared.service.reply_size_bytes_max.saturating_mul(times);
+    Ok(JsonValue::new(Kind::Root(call.engine.content_data_type(call.name)?), Dialect::Web, size_bytes_max))
+}
+
 async fn read(call: Call<'_, '_>, updated: Option<UpdatedObject>) -> Result<Response, Problem> {
     // The size of an updated object was checked before the write. Concurrent writes may have added to it since.
-    let size_bytes_max =
-        call.api.shared.service.reply_size_bytes_max.saturating_mul(1 + usize::from(updated.is_some()));
-    let mut value = JsonValue::new(Kind::Root(call.engine.content_data_type(call.name)?), Dialect::Web, size_bytes_max);
+    let mut value = sink(&call, if updated.is_some() { 2 } else { 1 })?;
     let view = match updated {
         Some(object) => call.engine.read_updated(call.name, object, &mut value, call.receipt).await?,
         None => call.engine.get_whole(call.name, &mut value, call.receipt).await?,
@@ -107,7 +111,10 @@ async fn write(write: Write, mut call: Call<'_, '_>) -> Result<Response, Problem
         _ => call.json_body().await?,
     };
     let guarantees = Guarantees { returns_object: call.parameters.returns_body, ..call.guarantees.clone() };
-    let updated = write.make(&call.api.shared, &call.access, call.name, &body, guarantees, call.receipt).await?;
+    let mut result = guarantees.returns_object.then(|| sink(&call, 1)).transpose()?;
+    let updated = write
+        .make(&call.api.shared, &call.access, call.name, &body, (guarantees, result.as_mut()), call.receipt)
+        .await?;
     drop(body);
     if !call.parameters.returns_body {
         return Ok(response::empty(StatusCode::NO_CONTENT));

@@ -13,7 +13,6 @@ use crate::api::json::{Dialect, condition, content, literal, shape};
 use crate::domain::content::Content;
 use crate::domain::context::ObjectIdentity;
 use crate::domain::datatype::condition::Conditions;
-use crate::domain::datatype::value::Kind;
 use crate::domain::datatype::{DataType, Operation};
 use crate::domain::deadline;
 use crate::domain::key::ObjectName;
@@ -83,26 +82,21 @@ impl Write {
         check_name(name).map(|()| Self::Check)
     }
 
-    /// Returns the object if the guarantees ask for it and this request updated a data type.
+    /// Returns the object if the guarantees ask for it and this request updated a data type. An update is refused if
+    /// `result` could not take the object.
     pub(super) async fn make(
         self,
         shared: &Shared,
         access: &Access,
         name: &ObjectName,
         body: &[u8],
-        guarantees: Guarantees,
+        (guarantees, result): (Guarantees, Option<&mut JsonValue>),
         receipt: &mut Receipt,
     ) -> Result<Option<UpdatedObject>, Problem> {
         let _turn = shared.engine.turn_to_decode(text_elements(body)).await?;
-        let mut value = match self {
-            Self::Update(_, data_type) | Self::Replace(_, data_type) if guarantees.returns_object => {
-                Some(JsonValue::new(Kind::Root(data_type), Dialect::Web, shared.service.reply_size_bytes_max))
-            }
-            _ => None,
-        };
         let request = self.parse(shared, access, name, body, guarantees)?;
         let lacks_context = lacks_context(&request);
-        match shared.engine.write(name, request, value.as_mut().map(|value| value as _), receipt).await? {
+        match shared.engine.write(name, request, result.map(|value| value as _), receipt).await? {
             UpdateOutcome::AppliedAndOpened(object) => Ok(Some(object)),
             UpdateOutcome::Unmet(Unmet::Missing(_)) => Ok(None),
             UpdateOutcome::Unmet(unmet) => Err(refusal(unmet, lacks_context)),

@@ -71,9 +71,12 @@ fn a_value_that_is_too_large_for_an_answer_can_be_read_in_parts() {
     let (mut client, set) = (Client::of(&server), key("sets", "k"));
     let members: Vec<_> = (0..10).map(|number| format!("{number:01000}")).collect();
     members[1..].iter().for_each(|member| client.write("POST", &set, json!({ "add": member })));
-    assert_eq!(client.refused("POST", &format!("{set}?return_body=true"), json!({ "add": members[0] })), "500 applied");
+    assert_eq!(
+        client.refused("POST", &format!("{set}?return_body=true"), json!({ "add": members[0] })),
+        "422 too_large"
+    );
     assert_eq!(client.refused("GET", &set, ""), "422 too_large");
-    assert_eq!(client.get(&format!("{set}/members"))["members"], json!(members[..4]));
+    assert_eq!(client.get(&format!("{set}/members"))["members"], json!(members[1..5]));
 }
 
 #[test]

@@ -136,7 +136,8 @@ fn a_context_that_is_ahead_counts_only_while_an_import_follows() {
 fn a_removed_field_does_not_come_back_with_what_other_actors_had_added() {
     let objects = recordings("objects");
     let maps: Vec<_> = objects.iter().filter(|object| object["datatype"] == "map" && is_sound(object)).collect();
-    let ((source, types), server) = (source_of(maps.iter().copied()), Server::start());
+    let (source, types) = source_of(maps.iter().copied());
+    let server = Server::start_with(&[("OMBAK_MAP_OP_LAYOUT", "released")]);
     imported(&server, source.address, &types, 0);
     let (mut connection, mut removed) = (server.connect(), 0);
     for object in maps {
