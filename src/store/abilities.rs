@@ -58,6 +58,11 @@ impl<'a> Abilities<'a> {
         self.fence.map(|fence| fence.enter()).transpose()
     }
 
+    /// See [`Fence::check_fresh`].
+    pub(crate) fn check_fresh(self) -> Result<(), StoreError> {
+        self.fence.map_or(Ok(()), |fence| fence.check_fresh())
+    }
+
     /// # Errors
     /// When the store cannot keep them.
     pub(crate) fn used_keys(self) -> Result<&'a dyn UsedKeys, StoreError> {

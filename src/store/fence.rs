@@ -1,4 +1,4 @@
-//! Keeps clients from writing to a store that is a standby, or whose standby has taken over.
+//! Keeps clients away from a store that is a standby, or whose standby has taken over.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -16,12 +16,29 @@ pub(crate) struct Fence {
     is_closed: AtomicBool,
     writing: AtomicUsize,
     cause: watch::Sender<Option<Cause>>,
+    allows_stale_reads: bool,
 }
 
 /// A write that has passed the fence.
 pub(crate) struct Entered<'a>(&'a AtomicUsize);
 
 impl Fence {
+    pub(crate) fn new(allows_stale_reads: bool) -> Self {
+        Self { allows_stale_reads, ..Self::default() }
+    }
+
+    /// Front ends call this before they serve a client, which could otherwise miss its own writes to the primary.
+    ///
+    /// # Errors
+    /// While it is closed, unless the operator allows stale reads.
+    pub(crate) fn check_fresh(&self) -> Result<(), StoreError> {
+        match (!self.allows_stale_reads && self.is_closed.load(Ordering::SeqCst)).then(|| self.cause()).flatten() {
+            None => Ok(()),
+            Some(Cause::Standby) => Err(Cause::StaleStandby.error()),
+            Some(_) => Err(Cause::StaleFormerPrimary.error()),
+        }
+    }
+
     /// # Errors
     /// While it is closed.
     pub(crate) fn enter(&self) -> Result<Entered<'_>, StoreError> {

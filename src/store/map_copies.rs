@@ -49,6 +49,10 @@ impl MapCopies {
         serde_json::to_vec(&self).map(Bytes::from).map_err(|_| DAMAGED)
     }
 
+    pub(crate) fn without_latest(self) -> Self {
+        Self(self.0.into_iter().skip(1).collect())
+    }
+
     /// The time of the latest copy, if there was any.
     pub(crate) fn latest_us(&self) -> Option<u64> {
         self.0.first().map(|copy| copy.at_us)

@@ -492,6 +492,14 @@ pub trait Snapshot: Send {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
 
+    /// The identity of the data directory in which the Atomix maps were first written, or 0 if the store keeps no maps.
+    ///
+    /// # Errors
+    /// When it cannot be read.
+    fn map_origin(&self) -> Result<u64, StoreError> {
+        Ok(0)
+    }
+
     /// The next key of the Atomix maps, partition by partition, with the removed ones. `None` at the end.
     ///
     /// # Errors

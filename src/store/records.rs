@@ -25,8 +25,11 @@ pub(crate) const MAP_PARTITIONS: &str = "map_partition/";
 pub(crate) const MAP_RETENTION: &str = "map_retention";
 /// The progress of each standby.
 pub(crate) const MAP_STANDBYS: &str = "map_standby/";
-/// When the maps were restored or copied, and with which versions.
+/// When the maps were restored or copied, and with which versions. A dump has this in its header.
 pub(crate) const MAP_COPY: &str = "map_copy";
+/// The origin of the maps as a u64, if it is not the store's own identity. A dump has the origin in its header. The name
+/// begins with [`MAP_COPY`], so that no release dumps the record.
+pub(crate) const MAP_ORIGIN: &str = "map_copy_origin";
 /// The group whose member has these maps.
 pub(crate) const MAP_GROUP: &str = "map_group";
 /// The partitions that these maps lack: those of other groups, or those that a restore has left out.
@@ -77,6 +80,11 @@ pub(crate) fn check_one_moment(standby: Option<&Bytes>) -> Result<(), StoreError
         Some(Following { is_resyncing: true, is_promoted: false }) => Err(Cause::Resyncing.error()),
         _ => Ok(()),
     }
+}
+
+/// The value of the record [`MAP_ORIGIN`].
+pub(crate) fn map_origin(records: &[(Bytes, Bytes)]) -> Option<u64> {
+    Some(u64::from_be_bytes(find(records, MAP_ORIGIN)?[..].try_into().ok()?))
 }
 
 /// The partitions in the record [`MAP_LEFT_OUT`].

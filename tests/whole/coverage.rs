@@ -24,7 +24,7 @@ const EXCEPTIONS: [(&str, &str); 8] = [
     (
         "they need several servers, which tests/group and tests/server/grpc/crash.rs run under faults",
         "ombak map backup, ombak map group, ombak map list, ombak map keys, MapService/Backup, StandbyService/ListDigests, \
-         StandbyService/FindMissing, GroupService/ListChanges, GroupService/Mark",
+         StandbyService/FindMissing, StandbyService/Adopt, GroupService/ListChanges, GroupService/Mark",
     ),
     (
         "they read no objects, and their answers are small",

@@ -153,7 +153,7 @@ pub struct RemoveArgs {
 #[command(after_help = "\
 The standby is another Ombak server. The command copies all partitions, then streams changes until you stop it.
 When restarted, it resumes where it stopped. If the standby is new, or was down for longer than
-map_tombstone_retention_ms, all keys are compared first. Keys that exist only on the standby are then deleted.
+map_tombstone_retention_ms, all keys are compared first. A standby with the maps of another database is refused.
 
 Examples:
   ombak map backup --to standby.example:5678
@@ -169,6 +169,9 @@ pub struct BackupArgs {
     /// Compare all keys with the standby instead of resuming where the previous run stopped
     #[arg(long)]
     compare_all: bool,
+    /// Delete all maps on the standby first, even those of another database
+    #[arg(long)]
+    replace: bool,
     #[command(flatten)]
     security: SecurityArgs,
 }
@@ -318,7 +321,7 @@ fn standby(args: &BackupArgs) -> Result<StandbyRequest, CliError> {
     let (to, compare_all, files) = (args.to.clone(), args.compare_all, args.security.tls_files());
     let tls = files.is_some();
     let TlsClientFiles { authorities: tls_ca, certificate: tls_certificate } = files.unwrap_or_default();
-    Ok(StandbyRequest { to, compare_all, tls, tls_ca, tls_certificate, login })
+    Ok(StandbyRequest { to, compare_all, replace: args.replace, tls, tls_ca, tls_certificate, login })
 }
 
 /// Shows the progress until the copying ends.

@@ -148,7 +148,7 @@ impl Restore<'_> {
         let mut restored = Restored { summary, left_out, until: None };
         let mut replay = Replay::new(target, maps.target(Some(store.clone()), config), false);
         restored.replay(&mut replay, plan, is_standby).await?;
-        dump::note_copy(&*store).await.map_err(unfinished)?;
+        dump::note_copy(&*store, false).await.map_err(unfinished)?;
         if let Some(((plan, _), at)) = plan.zip(restored.until).filter(|_| !is_standby) {
             let restored = RestoredStore {
                 backlog_dir: &staging.backlog_dir(),

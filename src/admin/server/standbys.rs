@@ -97,7 +97,7 @@ impl StandbyFeeder for Standbys {
 
 impl Standbys {
     fn options(&self, request: StandbyRequest) -> Result<FeedOptions, TlsError> {
-        let StandbyRequest { to, compare_all, tls, tls_ca, tls_certificate, login } = request;
+        let StandbyRequest { to, compare_all, replace, tls, tls_ca, tls_certificate, login } = request;
         let tls = if tls || to.starts_with("https://") {
             let authorities = tls_ca.or_else(|| self.ca_file.clone());
             Some(TlsClient::new(&TlsClientFiles { authorities, certificate: tls_certificate })?)
@@ -105,7 +105,7 @@ impl Standbys {
             None
         };
         let login = login.map_or_else(FeedLogin::default, |login| FeedLogin::new(&login.user, &login.password));
-        Ok(FeedOptions { to, compare_all, tls, login })
+        Ok(FeedOptions { to, compare_all, replace, tls, login })
     }
 }
 

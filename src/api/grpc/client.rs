@@ -38,7 +38,7 @@ pub(crate) struct MapClient {
 impl MapClient {
     /// This does not connect yet.
     pub(crate) fn new(address: String, tls: Option<TlsClient>, login: FeedLogin) -> Self {
-        Self { options: FeedOptions { to: address, compare_all: false, tls, login }, connection: None }
+        Self { options: FeedOptions { to: address, compare_all: false, replace: false, tls, login }, connection: None }
     }
 
     pub(crate) async fn get(&mut self, partition: Partition, key: &MapKey) -> Result<Option<Versioned>, ClientError> {

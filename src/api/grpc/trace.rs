@@ -25,7 +25,7 @@ use crate::support::telemetry::work::counted;
 static KINDS: LazyLock<RequestKinds> = LazyLock::new(|| RequestKinds::new(Door::Grpc.name(), REQUESTS));
 
 /// All requests, except those of old versions of the reflection service.
-const REQUESTS: [&str; 13] = [
+const REQUESTS: [&str; 14] = [
     "atomix.cluster.ClusterService/JoinCluster",
     "atomix.partition.PartitionService/JoinPartitionGroup",
     "atomix.pb.map.MapService/Backup",
@@ -37,6 +37,7 @@ const REQUESTS: [&str; 13] = [
     "grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
     "ombak.group.GroupService/ListChanges",
     "ombak.group.GroupService/Mark",
+    "ombak.standby.StandbyService/Adopt",
     "ombak.standby.StandbyService/FindMissing",
     "ombak.standby.StandbyService/ListDigests",
 ];

@@ -186,7 +186,7 @@ impl Local for Replica {
         // Until then, a removal might miss cells from the archive (`cassandra-store.md#causal-context-correctness`).
         sleep(applier.settling_time.saturating_sub(applier.replay.latest.max(last_write).age())).await;
         if let MapTarget::Store { store, .. } = &applier.replay.maps {
-            note_copy(&**store).await?;
+            note_copy(&**store, true).await?;
         }
         applier.replay.has_changed_settings = true;
         applier.reload().await?;

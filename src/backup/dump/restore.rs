@@ -80,8 +80,11 @@ pub(crate) fn load(reader: Reader<impl Read + Send + 'static>, into: &mut dyn Bu
 }
 
 /// Makes the versions of a store's Atomix maps go on beyond all that its original may have used.
-pub(crate) async fn note_copy(maps: &dyn MapStore) -> Result<(), StoreError> {
-    let record = MapCopies::default().with_new(&maps.map_partitions(&mut Receipt::default()).await?)?;
+/// A standby (`has_followed`) has received the versions that it skipped when it was restored.
+pub(crate) async fn note_copy(maps: &dyn MapStore, has_followed: bool) -> Result<(), StoreError> {
+    let copies = MapCopies::find(&maps.records().await?.records)?;
+    let copies = if has_followed { copies.without_latest() } else { copies };
+    let record = copies.with_new(&maps.map_partitions(&mut Receipt::default()).await?)?;
     maps.put_record(records::MAP_COPY.into(), Some(record), None, &mut Receipt::default()).await.map(drop)
 }
 
@@ -113,6 +116,13 @@ impl Target {
     pub(crate) async fn complete(&self, Loaded { summary, settings, lacking }: Loaded) -> Result<Summary, DumpError> {
         if let Some(record) = records::encode_left_out(&lacking) {
             self.loader.put_record(records::MAP_LEFT_OUT.as_bytes(), Some(&record)).await?;
+        }
+        let header = &summary.header;
+        if header.map_origin != 0 {
+            self.loader.put_record(records::MAP_ORIGIN.as_bytes(), Some(&header.map_origin.to_be_bytes())).await?;
+        }
+        if !header.map_copies.is_empty() {
+            self.loader.put_record(records::MAP_COPY.as_bytes(), Some(&header.map_copies)).await?;
         }
         self.put_settings(settings).await?;
         Ok(summary)

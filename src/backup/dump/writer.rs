@@ -102,6 +102,8 @@ impl Encoder {
             partition_count: partitions.first().map_or(0, |state| state.partitions.count()),
             partitions: partitions.iter().map(encode_partition).collect(),
             partitions_lacking: records::left_out(&settings).numbers().collect(),
+            map_origin: self.snapshot.map_origin()?,
+            map_copies: records::find(&settings, records::MAP_COPY).cloned().unwrap_or_default(),
         };
         self.push(Kind::Header(header))?;
         while let Some((partition, key, entry)) = self.snapshot.next_map_entry().await? {

@@ -90,7 +90,7 @@ impl Maps {
         let mut receipt = Receipt::until_synced();
         let missing = self.read_missing(partition, keys, &mut receipt).await;
         let missing = self.inner.when_synced(missing, receipt).await?;
-        if self.inner.copies.borrow().latest_us().is_some() {
+        if self.is_copy() {
             self.follow_shared(partition, keys).await?;
         }
         Ok(missing)
@@ -179,10 +179,14 @@ impl Maps {
         Ok(())
     }
 
-    /// Whether these maps are a copy that has not fed this standby yet.
-    pub(crate) async fn is_new_copy_for(&self, address: &str, node: u64) -> Result<bool, MapError> {
-        let is_known = self.stored_mark(address).await?.is_some_and(|mark| mark.node == node);
-        Ok(self.inner.copies.borrow().latest_us().is_some() && !is_known)
+    /// Whether these maps have not replicated to this standby since they were created, restored or copied.
+    pub(crate) async fn is_new_to(&self, address: &str, node: u64) -> Result<bool, MapError> {
+        Ok(self.stored_mark(address).await?.is_none_or(|mark| mark.node != node))
+    }
+
+    /// Whether these maps were restored or copied.
+    pub(crate) fn is_copy(&self) -> bool {
+        self.inner.copies.borrow().latest_us().is_some()
     }
 
     /// Whether a change is part of the history of these maps. If its key is unknown here, it was removed since.

@@ -8,6 +8,7 @@ mod expiry;
 mod feed;
 mod gate;
 mod options;
+mod origin;
 mod partition_state;
 mod partitions;
 mod primary;
@@ -31,6 +32,7 @@ use crate::support::wall_clock;
 pub use self::error::MapError;
 pub use self::feed::StandbyMark;
 pub use self::options::MapOptions;
+pub(crate) use self::origin::Adopter;
 pub use self::partitions::{Applied, Entries};
 pub(crate) use self::replicated::Replicated;
 
@@ -88,6 +90,11 @@ impl Maps {
             }
         }
         Ok(())
+    }
+
+    /// Refuses a client's read on the standby of an archive, or on a former primary.
+    pub(crate) fn check_fresh(&self) -> Result<(), MapError> {
+        Ok(self.inner.store.abilities().check_fresh()?)
     }
 
     /// The number of partitions.

@@ -13,7 +13,7 @@ use super::tree::view::{Range, View};
 use super::{maps, row_value};
 use crate::domain::dot::{ActorId, Time};
 use crate::store::map_copies::MapCopies;
-use crate::store::records::MAP_COPY;
+use crate::store::records::{MAP_COPY, MAP_ORIGIN, map_origin};
 use crate::support::receipt::StoreError;
 use crate::support::receipt::watermark::LogPosition;
 use crate::support::sorting::CollectTree;
@@ -38,7 +38,7 @@ impl NewMetadata {
     pub(super) fn rows(self, view: &dyn View) -> Result<BTreeMap<Bytes, Bytes>, StoreError> {
         let actor = self.actor.map(|actor| row(row_key::own_actor(), actor.0));
         let clock_bound = self.clock_bound.map(|bound| row(row_key::own_clock(), bound.0));
-        let copy = self.is_copy.then(|| row_of_new_copy(view)).transpose()?;
+        let copy = if self.is_copy { rows_of_new_copy(view)? } else { Vec::new() };
         Ok(actor.into_iter().chain(copy).chain(clock_bound).collect_tree())
     }
 }
@@ -124,11 +124,23 @@ pub(super) fn records(view: &dyn View) -> Result<Vec<(Bytes, Bytes)>, StoreError
     Ok(records)
 }
 
-fn row_of_new_copy(view: &dyn View) -> Result<(Bytes, Bytes), StoreError> {
+/// The identity of the data directory in which the Atomix maps were first written.
+///
+/// # Errors
+/// When a row cannot be read.
+pub(super) fn origin_of_maps(view: &dyn View) -> Result<u64, StoreError> {
+    Ok(map_origin(&records(view)?).or(actor(view)?.map(|actor| actor.0)).unwrap_or_default())
+}
+
+/// `view` still has the actor of the original.
+fn rows_of_new_copy(view: &dyn View) -> Result<Vec<(Bytes, Bytes)>, StoreError> {
     let copies = MapCopies::find(&records(view)?)?.with_new(&maps::read::partitions(view)?)?;
-    let key = row_key::record(MAP_COPY.as_bytes());
-    let value = row_value::encode_record(&key, &copies);
-    Ok((key.row, value))
+    let record = |name: &str, value: &[u8]| {
+        let key = row_key::record(name.as_bytes());
+        let value = row_value::encode_record(&key, value);
+        (key.row, value)
+    };
+    Ok(vec![record(MAP_COPY, &copies), record(MAP_ORIGIN, &origin_of_maps(view)?.to_be_bytes())])
 }
 
 fn row(key: RowKey, number: u64) -> (Bytes, Bytes) {

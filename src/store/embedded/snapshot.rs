@@ -96,6 +96,10 @@ impl Snapshot for EmbeddedSnapshot {
         Box::pin(ready(self.read_records()))
     }
 
+    fn map_origin(&self) -> Result<u64, StoreError> {
+        metadata::origin_of_maps(&self.view)
+    }
+
     fn map_partitions(&mut self) -> StoreFuture<'_, Vec<PartitionState>> {
         Box::pin(ready(maps::read::partitions(&self.view)))
     }

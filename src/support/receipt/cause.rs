@@ -70,6 +70,14 @@ causes! {
     Standby => Unavailable, Known, "this server is a standby, and takes no writes until `ombak promote`";
     /// A standby of the server's archive was promoted.
     Replaced => Unavailable, Known, "this server takes no writes, because its standby was promoted";
+    /// A client has not asked for a standby's old data.
+    StaleStandby => Unavailable, Known,
+        "this server is a standby, and takes no writes until `ombak promote`. Its data may be out of date, so it \
+        serves reads only with standby_stale_reads = true";
+    /// The same for a former primary.
+    StaleFormerPrimary => Unavailable, Known,
+        "this server takes no writes, because its standby was promoted. Its data is out of date, so it serves reads \
+        only with standby_stale_reads = true";
     /// The idempotency key of a write was used for another one.
     KeyReused => KeyReused, None, "this idempotency key was used for another request to this object";
     /// An earlier attempt with the same idempotency key got a final refusal, whose details were not stored.

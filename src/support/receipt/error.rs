@@ -181,6 +181,8 @@ mod tests {
             Cause::NoMemory,
             Cause::Standby,
             Cause::Replaced,
+            Cause::StaleStandby,
+            Cause::StaleFormerPrimary,
             Cause::KeyReused,
             Cause::KeyInDoubt,
             Cause::TooManyKeys,

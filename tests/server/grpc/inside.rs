@@ -152,7 +152,13 @@ async fn a_backup_that_is_no_ombak_is_sent_everything() {
         maps.put(partition, key, n.to_string().into(), Condition::None, &mut Receipt::default()).await.unwrap();
     }
     let (backup, address) = foreign().await;
-    let to = FeedOptions { to: address.to_string(), compare_all: false, tls: None, login: FeedLogin::default() };
+    let to = FeedOptions {
+        to: address.to_string(),
+        compare_all: false,
+        replace: false,
+        tls: None,
+        login: FeedLogin::default(),
+    };
     let (progress, mut told) = watch::channel(FeedProgress::default());
     let feeding = tokio::spawn(feed(maps.clone(), to, tell(progress)));
     let everything = told.wait_for(|now| now.phase == FeedPhase::Following && now.behind == 0);
@@ -174,7 +180,13 @@ async fn a_backup_that_is_no_ombak_is_sent_everything() {
 #[tokio::test]
 async fn a_backup_that_is_not_there_is_a_problem_that_passes() {
     let (_store, maps) = maps().await;
-    let to = FeedOptions { to: reserved_address(), compare_all: false, tls: None, login: FeedLogin::default() };
+    let to = FeedOptions {
+        to: reserved_address(),
+        compare_all: false,
+        replace: false,
+        tls: None,
+        login: FeedLogin::default(),
+    };
     let (progress, mut told) = watch::channel(FeedProgress::default());
     let feeding = tokio::spawn(feed(maps, to, tell(progress)));
     let lost = told.wait_for(|now| now.problem.is_some());

@@ -1,10 +1,11 @@
 //! Two servers, one of which is the warm standby of the other (`ombak map backup`).
 
 use std::net::SocketAddr;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, Output, Stdio};
 
 use ombak::grpc::generated::atomix::pb::map::PutRequest;
 
+use crate::dumps::{backup, embedded, expect_refusal, restored, succeeded};
 use crate::grpc_client::*;
 use crate::support::{Server, block_on, ombak, reserved_address, wait_until};
 
@@ -147,15 +148,93 @@ async fn a_standby_that_was_written_to_refuses() {
     assert!(String::from_utf8(output.stderr).unwrap().starts_with("ombak: no address is not a valid address"));
 }
 
-#[tokio::test]
-async fn a_server_whose_keys_the_primary_cannot_remove_is_no_standby() {
-    let (primary, standby) = (Server::start(), Server::start());
-    let mut there = connect(standby.grpc.unwrap()).await;
-    put(&mut there, "foo", "its own", 0).await.unwrap();
-    let output = primary.ombak(&["map", "backup", "--to", &standby.grpc.unwrap().to_string(), "--once"]);
-    let errors = String::from_utf8(output.stderr).unwrap();
-    assert!(!output.status.success() && errors.contains("use an empty standby"), "{errors}");
-    assert_eq!(get(&mut there, "foo").await.unwrap(), Some((b"its own".to_vec(), 1)));
+fn replicate(from: &Server, to: &Server, options: &[&str]) -> Output {
+    from.ombak(&[&["map", "backup", "--once", "--to", &to.grpc.unwrap().to_string()], options].concat())
+}
+
+/// A server with the keys `NAME-0` and so on. Each value is `name`.
+fn server_with(name: &str, count: u32) -> Server {
+    let server = Server::start();
+    put_keys(&server, name, name, count);
+    server
+}
+
+fn put_keys(server: &Server, name: &str, value: &str, count: u32) {
+    block_on(async {
+        let mut client = connect(server.grpc.unwrap()).await;
+        for number in 0..count {
+            put(&mut client, &format!("{name}-{number}"), value.to_owned(), 0).await.unwrap();
+        }
+    });
+}
+
+fn entries(server: &Server) -> Everything {
+    block_on(everything(server.grpc.unwrap()))
+}
+
+#[track_caller]
+fn expect_no_change(from: &Server, to: &Server, reason: &str) {
+    let before = (entries(from), entries(to));
+    for options in [&[][..], &["--compare-all"]] {
+        expect_refusal(replicate(from, to, options), reason);
+    }
+    assert_eq!((entries(from), entries(to)), before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_maps_of_another_database_are_erased_only_with_replace() {
+    let (first, standby) = (server_with("first", 4), Server::start());
+    succeeded(replicate(&first, &standby, &[]));
+    let (emptied, unrelated) = (server_with("new", 32), server_with("unrelated", 3));
+    for (from, to) in
+        [(&emptied, &standby), (&Server::start(), &standby), (&emptied, &unrelated), (&standby, &unrelated)]
+    {
+        expect_no_change(from, to, "another database");
+    }
+
+    // The standby takes over, and gets higher terms and versions for keys that the new primary has too.
+    put_keys(&standby, "new", "old value", 600);
+    succeeded(replicate(&emptied, &standby, &["--replace"]));
+    assert_eq!(entries(&standby), entries(&emptied));
+    put_keys(&emptied, "new", "changed", 40);
+    succeeded(replicate(&emptied, &standby, &[]));
+    assert_eq!(entries(&standby), entries(&emptied));
+    expect_no_change(&first, &standby, "another database");
+    succeeded(replicate(&first, &standby, &["--replace"]));
+    assert_eq!(entries(&standby), entries(&first));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tombstones_of_another_database_hide_nothing() {
+    let (primary, standby) = (server_with("key", 1), server_with("key", 1));
+    block_on(async { remove(&mut connect(standby.grpc.unwrap()).await, "key-0", 0).await.unwrap() });
+    succeeded(replicate(&primary, &standby, &[]));
+    assert_eq!(entries(&standby), entries(&primary));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_that_is_behind_does_not_overwrite_its_primary() {
+    let (primary, standby) = (server_with("early", 40), Server::start());
+    succeeded(replicate(&primary, &standby, &[]));
+    put_keys(&primary, "late", "v", 3);
+    expect_no_change(&standby, &primary, "is ahead of this server");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_primary_keeps_its_origin_and_the_versions_that_it_lacks() {
+    let dir = tempfile::tempdir().unwrap();
+    let restore = |name, from: &Server| restored(&dir.path().join(name), &backup(embedded(&from.data_dir), &[]));
+    let (original, behind, ahead) = (server_with("early", 20), Server::start(), Server::start());
+    succeeded(replicate(&original, &behind, &[]));
+    put_keys(&original, "early", "changed", 20);
+    let first = restore("first", &original);
+    put_keys(&original, "late", "v", 3);
+    succeeded(replicate(&original, &ahead, &[]));
+    put_keys(&first, "restored", "v", 40);
+    let second = restore("second", &first);
+    expect_no_change(&second, &ahead, "is ahead of this server");
+    succeeded(replicate(&second, &behind, &[]));
+    assert_eq!(entries(&behind), entries(&second));
 }
 
 #[tokio::test]

@@ -13,7 +13,7 @@ TABLE = {
     "Put": ("atomix.put", True), "Get": ("atomix.get", True), "Remove": ("atomix.remove", True), "Backup": ("atomix.backup", True),
     "JoinPartitionGroup": ("atomix.admin", True), "JoinCluster": ("atomix.admin", True),
     # These methods concern all maps, so they need a grant on everything.
-    "ListDigests": ("atomix.backup", False), "FindMissing": ("atomix.backup", False),
+    "ListDigests": ("atomix.backup", False), "FindMissing": ("atomix.backup", False), "Adopt": ("atomix.backup", False),
 }
 OPEN = ["Check", "ServerReflectionInfo"]
 
@@ -72,6 +72,7 @@ def main():
             "JoinCluster": lambda: next(cluster.JoinCluster(cluster_pb2.JoinClusterRequest(cluster_id=group), **more)),
             "ListDigests": lambda: standby.ListDigests(standby_pb2.ListDigestsRequest(partition=8), **more),
             "FindMissing": lambda: standby.FindMissing(standby_pb2.FindMissingRequest(partition=8), **more),
+            "Adopt": lambda: standby.Adopt(standby_pb2.AdoptRequest(origin=1, is_known=True), **more),
             "Check": lambda: health(b"", **more),
             "ServerReflectionInfo": lambda: next(reflection.ServerReflectionInfo(iter([asked]), **more)),
         }

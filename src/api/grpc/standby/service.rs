@@ -4,15 +4,16 @@ use std::collections::HashMap;
 
 use tonic::{Request, Response, Status};
 
-use crate::api::grpc::error::read_status;
+use crate::api::grpc::error::{read_status, status};
 use crate::api::grpc::generated::ombak::standby::standby_service_server::StandbyService;
 use crate::api::grpc::generated::ombak::standby::{
-    FindMissingRequest, FindMissingResponse, KeyDigest, ListDigestsRequest, ListDigestsResponse, MapName as WireName,
+    AdoptRequest, AdoptResponse, FindMissingRequest, FindMissingResponse, KeyDigest, ListDigestsRequest,
+    ListDigestsResponse, MapName as WireName,
 };
 use crate::api::grpc::header;
 use crate::api::grpc::login::{permit_at, sender};
 use crate::domain::atomix::{Digest, KeyState, MapKey, MapName, PageLimits, Partition};
-use crate::engine::atomix::Maps;
+use crate::engine::atomix::{Adopter, Maps};
 use crate::security::{Permission, Place};
 
 /// The limits of a page of keys. A page is smaller than the largest message.
@@ -38,6 +39,19 @@ fn permit<T>(request: &Request<T>) -> Result<(), Status> {
 
 #[tonic::async_trait]
 impl StandbyService for StandbyServer {
+    async fn adopt(&self, request: Request<AdoptRequest>) -> Result<Response<AdoptResponse>, Status> {
+        permit(&request)?;
+        let AdoptRequest { node, origin, is_known, replace } = request.into_inner();
+        if origin == 0 {
+            return Err(Status::invalid_argument("the request has no origin"));
+        }
+        match self.maps.adopt(Adopter { node, origin, is_known, replaces: replace }).await {
+            Ok(true) => Ok(Response::new(AdoptResponse {})),
+            Ok(false) => Err(Status::already_exists("this server has the maps of another database")),
+            Err(error) => Err(status(&error)),
+        }
+    }
+
     async fn list_digests(
         &self,
         request: Request<ListDigestsRequest>,

@@ -55,6 +55,9 @@ pub struct StandbyRequest {
     pub to: String,
     /// Whether to compare all keys, even if the position of the standby is known.
     pub compare_all: bool,
+    /// Whether to remove all keys on the standby first.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replace: bool,
     /// Whether the standby uses TLS. A URL with `https` means the same.
     #[serde(default)]
     pub tls: bool,

@@ -8,11 +8,13 @@ use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use super::connect::Standby;
-use super::error::Lost;
+use super::error::{FeedError, Lost};
 use super::progress::Progress;
 use super::stream::{BackupStream, REQUEST};
 use crate::api::grpc::generated::ombak::standby::standby_service_client::StandbyServiceClient;
-use crate::api::grpc::generated::ombak::standby::{FindMissingRequest, ListDigestsRequest, ListDigestsResponse};
+use crate::api::grpc::generated::ombak::standby::{
+    AdoptRequest, FindMissingRequest, ListDigestsRequest, ListDigestsResponse,
+};
 use crate::api::grpc::standby::service::{KEY_PAGE, from_wire, to_wire};
 use crate::domain::atomix::{Change, Partition};
 use crate::engine::atomix::Maps;
@@ -54,7 +56,7 @@ impl Comparison<'_, '_> {
             for ((key, digest), removed) in from_wire(page.maps, page.keys)?.into_iter().zip(removed) {
                 if self.maps.is_outranked_by(partition, digest).await {
                     let reason = "the standby contains entries with newer versions, and this server cannot overwrite \
-                        those entries: use an empty standby";
+                        those entries: add --replace, or use an empty standby";
                     return Err(Status::failed_precondition(reason).into());
                 }
                 match self.maps.entry(partition, &key).await? {
@@ -122,8 +124,37 @@ impl Comparison<'_, '_> {
     }
 }
 
-/// Refuses a standby that has changes which these maps, a restored copy, lack. A comparison would remove its new keys
-/// and leave its new values.
+/// Refuses a standby with maps of another origin, or with `replace` has it remove all its keys.
+pub(super) async fn adopt(maps: &Maps, standby: &Standby, node: u64, replace: bool) -> Result<(), Lost> {
+    if replace {
+        maps.forget_standby(node).await?;
+    }
+    let (mut standby, is_known) = (StandbyServiceClient::new(standby.clone()), maps.knows_standby(node).await?);
+    let request = AdoptRequest { node: maps.node(), origin: maps.origin().await?, is_known, replace };
+    // This has no timeout, because the standby may have many keys to remove.
+    let Err(status) = standby.adopt(request).await else { return Ok(()) };
+    let refusal = match status.code() {
+        Code::AlreadyExists => FeedError::OtherOrigin,
+        Code::Unimplemented if replace => FeedError::CannotReplace,
+        // Releases before 0.7.0 record no origin.
+        Code::Unimplemented if is_known || !has_keys(maps, &mut standby).await? => return Ok(()),
+        Code::Unimplemented => FeedError::OtherOrigin,
+        _ => return Err(status.into()),
+    };
+    Err(Lost::ForGood(refusal))
+}
+
+async fn has_keys(maps: &Maps, standby: &mut StandbyServiceClient<Standby>) -> Result<bool, Lost> {
+    for partition in maps.partitions().all() {
+        if list_digests(standby, partition, Bytes::new()).await?.is_some_and(|page| !page.keys.is_empty()) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Refuses a standby that has changes which these maps lack. A comparison would remove its new keys and leave its new
+/// values.
 pub(super) async fn refuse_if_ahead(maps: &Maps, standby: &Standby) -> Result<(), Lost> {
     let mut standby = StandbyServiceClient::new(standby.clone());
     for partition in maps.partitions().all() {
@@ -132,13 +163,14 @@ pub(super) async fn refuse_if_ahead(maps: &Maps, standby: &Standby) -> Result<()
             let removed: Vec<bool> = page.keys.iter().map(|key| key.removed).collect();
             for ((key, digest), removed) in from_wire(page.maps, page.keys)?.into_iter().zip(removed) {
                 let is_ahead = match maps.entry(partition, &key).await? {
-                    Some(here) => digest > here.digest,
+                    // A restored primary may get its lost changes back from a standby, and keeps its own later values.
+                    Some(here) => digest > here.digest && maps.is_copy(),
                     None => !removed && !maps.has_seen(partition, digest).await,
                 };
                 if is_ahead {
-                    let reason = "the standby is ahead of this server, because this server was restored or copied. \
-                        Either delete the standby's data, or first replicate from the standby to this server. The \
-                        second option may discard writes that this server has accepted since the restore";
+                    let reason = "the standby is ahead of this server, which may have been restored or copied. To keep \
+                        the standby's changes, first replicate from the standby to this server. To delete all maps \
+                        on the standby, add --replace";
                     return Err(Status::failed_precondition(reason).into());
                 }
             }

@@ -34,6 +34,15 @@ pub enum FeedError {
     /// The standby is this server.
     #[error("the standby is this server itself")]
     Itself,
+    /// The standby has maps of another origin.
+    #[error(
+        "the standby has the maps of another database, and nothing was changed. Check --to, and whether this server \
+         has lost its data. To delete all maps on the standby, add --replace"
+    )]
+    OtherOrigin,
+    /// The standby cannot remove its maps.
+    #[error("the standby does not support --replace: upgrade it, or start it with an empty data directory")]
+    CannotReplace,
 }
 
 /// An error that ends one attempt.

@@ -92,7 +92,10 @@ async fn attempt(
     if node == maps.node() {
         return Err(Lost::ForGood(FeedError::Itself));
     }
-    if maps.is_new_copy_for(&options.to, node).await? {
+    compare::adopt(maps, &standby, node, options.replace).await?;
+    // A later attempt may reach another server, or one that has taken over.
+    options.replace = false;
+    if maps.is_new_to(&options.to, node).await? {
         compare::refuse_if_ahead(maps, &standby).await?;
     }
     // These are read before the comparison, which finds the forgotten removals. Only a backup that is not an Ombak

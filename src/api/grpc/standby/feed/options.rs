@@ -16,6 +16,8 @@ pub struct FeedOptions {
     pub to: String,
     /// Whether to compare all keys, even if the store knows the position of the standby.
     pub compare_all: bool,
+    /// Whether to remove all keys on the standby first. Without this, a standby with keys of another origin is refused.
+    pub replace: bool,
     /// The TLS options, if the standby uses TLS.
     pub tls: Option<TlsClient>,
     /// The login at the standby.
