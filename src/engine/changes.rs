@@ -18,6 +18,7 @@ use crate::support::budget::SMALL_BYTES_MAX;
 use crate::support::fault;
 use crate::support::join::try_join_all;
 use crate::support::receipt::{Cause, Receipt, StoreError};
+use crate::support::wall_clock;
 
 /// A page that finds few keys ends after so many reads of the store. All but the first ask for so many entries.
 const READS_MAX: usize = 16;
@@ -127,7 +128,8 @@ impl Engine {
             }
         };
         let token = token.for_prefix(&prefix).ok_or(FeedError::Gone("the token was issued for a different prefix"))?;
-        let age = self.inner.cautious_time().saturating_sub(Duration::from_millis(token.issued_ms));
+        let now = if wall_clock::is_lead_estimated() { self.inner.clock.wall() } else { self.inner.cautious_time() };
+        let age = now.saturating_sub(Duration::from_millis(token.issued_ms));
         let mut feed = ChangeFeed { engine: self.clone(), bucket, prefix, token };
         if age > feed.renew()? {
             Err(FeedError::Gone("the token is older than changes_retention_ms"))

@@ -251,7 +251,8 @@ where
             for (name, context) in found {
                 // The time of a write is never before the wall clock. So no tombstone goes early.
                 let written_us = context.entries().iter().map(|(_, time)| time.0).max().unwrap_or_default();
-                if wall_clock::now().saturating_sub(Duration::from_micros(written_us)) >= self.waiting.delay {
+                let written = Duration::from_micros(written_us);
+                if wall_clock::now_for(written).saturating_sub(written) >= self.waiting.delay {
                     due.push((name, context));
                 } else if !self.waiting.has(&name)
                     && self.waiting.add(&name, context)

@@ -17,8 +17,14 @@ pub(crate) const JUMP_MIN: Duration = Duration::from_secs(10);
 pub(crate) const ACTOR_LEAD_MAX: Duration = Duration::from_secs(60);
 /// A jump is followed once it has lasted this long.
 const DOUBT_TIME: Duration = Duration::from_secs(30);
-/// After that, removals ignore a jump forward for this long.
+/// After that, removals ignore the jump for this long.
 const CAUTION_TIME: Duration = Duration::from_secs(3600);
+/// The precision of the time in the [saved state](state).
+const SAVE_INTERVAL: Duration = Duration::from_secs(60);
+/// A longer gap between two runs counts as a jump forward, because downtime looks like a clock that is ahead.
+const GAP_MIN: Duration = Duration::from_secs(5 * 60);
+/// A longer gap is more likely a wrong clock than downtime.
+const DOWNTIME_MAX: Duration = Duration::from_secs(30 * 86_400);
 /// Readings whose origins differ by less than this need no lock.
 const SAME_ORIGIN_US: u64 = 1_000_000;
 
@@ -44,7 +50,7 @@ pub(crate) fn is_in_doubt() -> bool {
 
 /// Whether work that cannot be undone may rely on [`now`]. If so, the time follows no jump within the next 30 s.
 pub(crate) fn is_confirmed() -> bool {
-    !is_in_doubt() && unconfirmed_lead().is_zero()
+    observe().is_confirmed()
 }
 
 /// The recent jumps forward.
@@ -58,46 +64,70 @@ pub(crate) fn without_lead(read: impl FnOnce() -> Duration) -> Duration {
     read().saturating_sub(lead.max(unconfirmed_lead()))
 }
 
-/// The first time after those jumps, if there are any.
-pub(crate) fn unconfirmed_since() -> Option<Duration> {
-    let jumps = HAS_LEAD.load(Ordering::Relaxed).then(observe).filter(|jumps| !jumps.lead().is_zero())?;
-    Some(time_of(jumps.origin_us, jumps.followed_at))
+/// The time by which to judge the age of something that was `written` earlier. It leaves out later jumps forward.
+pub(crate) fn now_for(written: Duration) -> Duration {
+    if with_lead().is_some_and(|jumps| written >= jumps.since()) { now() } else { without_lead(now) }
 }
 
-/// The text that [`resume`] needs, while there is a jump that is not confirmed.
-pub(crate) fn unconfirmed_state() -> Option<String> {
-    let jumps = observe();
-    let Jumps { origin_us, trusted_us, followed_at, .. } = *jumps;
-    let is_unconfirmed = jumps.pending.is_some() || !jumps.lead().is_zero();
+/// The first time after the recent jumps forward, unless there are none or they are probably downtime.
+pub(crate) fn suspect_since() -> Option<Duration> {
+    with_lead().filter(|jumps| jumps.kind != Kind::Downtime).map(|jumps| jumps.since())
+}
+
+/// Whether the lead is only an estimate. It then delays removals, but feed tokens and idempotency keys expire on time.
+pub(crate) fn is_lead_estimated() -> bool {
+    with_lead().is_some_and(|jumps| jumps.kind == Kind::Estimate)
+}
+
+fn with_lead() -> Option<Jumps> {
+    HAS_LEAD.load(Ordering::Relaxed).then(|| *observe()).filter(|jumps| !jumps.lead().is_zero())
+}
+
+/// The text that [`resume`] needs. It changes once a minute, and after a jump.
+pub(crate) fn state() -> String {
+    let Jumps { origin_us, trusted_us, followed_at, kind, .. } = *observe();
     // Rounding hides the jitter of readings.
-    is_unconfirmed.then(|| format!("{} {} {}", origin_us / 1000, trusted_us / 1000, followed_at.as_millis()))
+    let [origin_ms, trusted_ms] = [origin_us, trusted_us].map(|us| us / 1_000_000 * 1000);
+    let saved_ms = passed().as_millis() / SAVE_INTERVAL.as_millis() * SAVE_INTERVAL.as_millis();
+    format!("{origin_ms} {trusted_ms} {} {saved_ms} {}", followed_at.as_millis(), kind as u8)
 }
 
-/// Continues where another process on this machine has stopped.
-pub(crate) fn resume(state: &str) -> Option<()> {
-    let numbers: Vec<i64> =
-        state.split(' ').map(|ms| ms.parse::<i64>().ok()?.checked_mul(1000)).collect::<Option<_>>()?;
-    let [origin_us, trusted_us, followed_us] = numbers[..] else { return None };
-    let followed_at = Duration::from_micros(followed_us.try_into().ok()?);
-    *JUMPS.lock().unwrap_or_else(PoisonError::into_inner) = Jumps { origin_us, trusted_us, pending: None, followed_at };
-    drop(observe());
-    Some(())
+/// Compares the clock with the [`state`] of the last process, and with the time at which the store was last used.
+pub(crate) fn resume(state: Option<&str>, is_same_boot: bool, last_use: Option<Duration>) {
+    let saved = state.and_then(|state| Saved::parse(state, is_same_boot));
+    let Some(resumed) = Jumps::resume(saved, last_use, Reading::take()) else { return };
+    *JUMPS.lock().unwrap_or_else(PoisonError::into_inner) = resumed;
+    let lead = observe().lead();
+    if !lead.is_zero() {
+        tracing::info!(
+            target: "ombak::wall_clock",
+            by = %shown(lead),
+            "the clock is ahead of the last known time, so expired data is kept for up to an hour"
+        );
+    }
 }
 
 pub(crate) fn measure() -> Measure {
-    Measure::new(&metrics::CLOCK_JUMP, observe().unconfirmed_jump().as_secs())
+    let jumps = *observe();
+    let is_reported = jumps.pending.is_some() || jumps.kind == Kind::Jump;
+    Measure::new(&metrics::CLOCK_JUMP, if is_reported { jumps.unconfirmed_jump().as_secs() } else { 0 })
 }
 
 pub(crate) fn notice() -> Option<Notice> {
-    let jumps = observe();
+    let jumps = *observe();
+    let (name, by) = ("clock".to_owned(), shown(jumps.unconfirmed_jump()));
     let problem = match jumps.pending {
         Some(_) => "requests for objects that can expire fail until the new time has lasted for 30 s",
         None if jumps.lead().is_zero() => return None,
+        None if jumps.kind != Kind::Jump => {
+            let text = format!("is {by} past the last known time, so expired data is kept for up to an hour");
+            return Some(Notice { name, text, problem: None });
+        }
         None => "check the time: expired objects and old backups are removed by the new time an hour after the jump",
     };
     let is_back = jumps.pending.is_some_and(|pending| pending.origin_us < jumps.trusted_us);
-    let text = format!("jumped {} by {}", if is_back { "back" } else { "forward" }, shown(jumps.unconfirmed_jump()));
-    Some(Notice { name: "clock".to_owned(), text, problem: Some(problem.to_owned()) })
+    let text = format!("jumped {} by {by}", if is_back { "back" } else { "forward" });
+    Some(Notice { name, text, problem: Some(problem.to_owned()) })
 }
 
 #[cold]
@@ -145,28 +175,103 @@ impl Reading {
     }
 }
 
+/// What is known about the cause of a difference between the followed and the trusted time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    /// The monotonic clock shows that the wall clock was set.
+    Jump = 0,
+    /// A gap between two runs that is longer than [`DOWNTIME_MAX`].
+    LongGap = 1,
+    /// A shorter gap. Clients can replace the objects that have expired in it.
+    Downtime = 2,
+    /// A long gap since the store's last use. No time was saved, so the store may merely have been idle.
+    Estimate = 3,
+}
+
+/// The [`state`] of an earlier process.
+#[derive(Clone, Copy)]
+struct Saved {
+    jumps: Jumps,
+    passed: Duration,
+    /// The monotonic clock starts again when the machine does.
+    is_same_boot: bool,
+}
+
+impl Saved {
+    fn parse(state: &str, is_same_boot: bool) -> Option<Self> {
+        let mut numbers = state.split(' ').map(|number| number.parse::<i64>().ok());
+        // The bound keeps sums of these times from overflowing.
+        let mut next_us = || numbers.next()??.checked_mul(1000).filter(|us| us.unsigned_abs() < 1 << 60);
+        let (origin_us, trusted_us, followed_at) = (next_us()?, next_us()?, time_of(next_us()?, Duration::ZERO));
+        // Release 0.6.0 saved only the first three numbers.
+        let passed = next_us().map_or(followed_at, |us| time_of(us, Duration::ZERO));
+        let number = numbers.next().flatten();
+        let kind =
+            [Kind::LongGap, Kind::Downtime, Kind::Estimate].into_iter().find(|kind| Some(*kind as i64) == number);
+        let jumps = Jumps { origin_us, trusted_us, pending: None, followed_at, kind: kind.unwrap_or(Kind::Jump) };
+        Some(Self { jumps, passed, is_same_boot })
+    }
+}
+
+#[derive(Clone, Copy)]
 struct Jumps {
     /// The origin that [`now`] follows.
     origin_us: i64,
-    /// The origin before the recent jumps forward.
+    /// The origin before the recent jumps.
     trusted_us: i64,
     /// The first reading after a jump that is in doubt.
     pending: Option<Reading>,
     /// When the last large jump was followed.
     followed_at: Duration,
+    kind: Kind,
 }
 
 impl Jumps {
     fn new(origin_us: i64) -> Self {
-        Self { origin_us, trusted_us: origin_us, pending: None, followed_at: Duration::ZERO }
+        Self { origin_us, trusted_us: origin_us, pending: None, followed_at: Duration::ZERO, kind: Kind::Jump }
+    }
+
+    /// The state at startup, or `None` if there is no reason to doubt the clock. The clock is followed at once.
+    fn resume(saved: Option<Saved>, last_use: Option<Duration>, reading: Reading) -> Option<Self> {
+        let Reading { origin_us, passed } = reading;
+        let now = time_of(origin_us, passed);
+        let is_near = |other_us: i64| distance(origin_us, other_us) <= JUMP_MIN;
+        let followed = |trusted_us, kind| Self { trusted_us, followed_at: passed, kind, ..Self::new(origin_us) };
+        let after_gap = |last: Duration| {
+            let kind = if now > last + DOWNTIME_MAX { Kind::LongGap } else { Kind::Downtime };
+            followed(micros(last) - micros(passed), kind)
+        };
+        let Some(Saved { jumps, passed: saved_at, is_same_boot }) = saved else {
+            return last_use
+                .filter(|last| now > *last + DOWNTIME_MAX)
+                .map(|last| Self { kind: Kind::Estimate, ..after_gap(last) });
+        };
+        // Another server has just used the store with the same time.
+        if jumps.is_confirmed() && last_use.is_some_and(|last| now.abs_diff(last) <= ACTOR_LEAD_MAX) {
+            return None;
+        }
+        if is_same_boot && !is_near(jumps.trusted_us) {
+            return Some(if is_near(jumps.origin_us) { jumps } else { followed(jumps.trusted_us, Kind::Jump) });
+        }
+        let last = time_of(jumps.trusted_us, saved_at);
+        (now > last + GAP_MIN || now + JUMP_MIN < last).then(|| after_gap(last))
+    }
+
+    fn is_confirmed(&self) -> bool {
+        self.pending.is_none() && self.origin_us == self.trusted_us
     }
 
     fn lead(&self) -> Duration {
-        distance(self.origin_us, self.trusted_us)
+        distance(self.origin_us, self.trusted_us.min(self.origin_us))
+    }
+
+    /// The first time after the last large jump.
+    fn since(&self) -> Duration {
+        time_of(self.origin_us, self.followed_at)
     }
 
     fn unconfirmed_jump(&self) -> Duration {
-        distance(self.pending.map_or(self.origin_us, |pending| pending.origin_us), self.trusted_us)
+        self.pending.map_or(self.lead(), |pending| distance(pending.origin_us, self.trusted_us))
     }
 
     fn observe(&mut self, reading: Reading) {
@@ -197,7 +302,7 @@ impl Jumps {
         };
         if passed >= first.passed + DOUBT_TIME {
             tracing::info!(target: "ombak::wall_clock", "the clock has kept its new time, which is used from now on");
-            *self = Self { origin_us, trusted_us: self.trusted_us.min(origin_us), pending: None, followed_at: passed };
+            *self = Self { trusted_us: self.trusted_us, followed_at: passed, ..Self::new(origin_us) };
         }
     }
 }
@@ -239,7 +344,39 @@ mod tests {
     }
 
     #[test]
-    fn a_lasting_jump_back_is_followed() {
-        check(&[(10, -500, (0, true, 0)), (40, -500, (-500, false, 0)), (50, 0, (-500, true, 0))]);
+    fn a_lasting_jump_back_is_followed_and_so_is_its_correction() {
+        check(&[(10, -500, (0, true, 0)), (40, -500, (-500, false, 0)), (50, 0, (0, false, 0))]);
+    }
+
+    #[test]
+    fn a_start_compares_the_clock_with_the_last_known_time() {
+        const DAY: i64 = 86_400;
+        // The last process saved the time 1000 days, 600 s after its boot. The new one starts 700 s after its boot.
+        let settled = format!("{0} {0} 0 600000 0", (1000 * DAY - 600) * 1000);
+        let ahead = format!("{} {} 590000 600000 0", (1365 * DAY - 600) * 1000, (1000 * DAY - 600) * 1000);
+        let (settled, ahead) = (Some(&settled[..]), Some(&ahead[..]));
+        // The time now and the store's last use count from the saved time. The result is the size and kind of the jump.
+        for (state, is_same_boot, now, last_use, expected) in [
+            (settled, true, 100, None, None),
+            (settled, true, 160, None, Some((60, Kind::Jump))),
+            (settled, true, 100 - DAY, None, Some((-DAY, Kind::Jump))),
+            (settled, false, 160, None, None),
+            (settled, false, DAY, None, Some((DAY, Kind::Downtime))),
+            (settled, false, -DAY, None, Some((-DAY, Kind::Downtime))),
+            (settled, false, 365 * DAY, None, Some((365 * DAY, Kind::LongGap))),
+            (settled, false, 365 * DAY, Some(365 * DAY), None),
+            (ahead, true, 100, None, None),
+            (ahead, true, 365 * DAY + 100, Some(365 * DAY + 90), Some((365 * DAY, Kind::Jump))),
+            (ahead, false, 365 * DAY, Some(365 * DAY), Some((365 * DAY, Kind::LongGap))),
+            (None, false, DAY, Some(0), None),
+            (Some("damaged"), true, 365 * DAY, Some(0), Some((365 * DAY, Kind::Estimate))),
+        ] {
+            let saved = state.and_then(|state| Saved::parse(state, is_same_boot));
+            let reading = Reading { origin_us: (1000 * DAY + now - 700) * 1_000_000, passed: Duration::from_secs(700) };
+            let last_use = last_use.map(|last: i64| Duration::from_secs((1000 * DAY + last).cast_unsigned()));
+            let found = Jumps::resume(saved, last_use, reading);
+            let found = found.map(|jumps| ((jumps.origin_us - jumps.trusted_us) / 1_000_000, jumps.kind));
+            assert_eq!(found, expected, "{state:?} {is_same_boot} {now} {last_use:?}");
+        }
     }
 }

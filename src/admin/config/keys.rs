@@ -434,7 +434,7 @@ config_keys! {
     archive_restore_if_empty: bool = false,
         "Whether an empty store is restored from archive_url at startup.";
     archive_allow_empty_start: bool = false,
-        "Whether the server may start with an empty store although the archive is unreachable or has this server's data. Set it for one start only. archive_restore_if_empty takes precedence.";
+        "Whether the server may start with an empty store although the archive is unreachable or has data. Set it for one start only. archive_restore_if_empty takes precedence.";
     archive_s3_endpoint: String = String::new(),
         "URL of the S3 server, such as `http://127.0.0.1:3900`. For virtual-hosted addressing, put `{bucket}` in the host name. Defaults to AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL if set, otherwise to Amazon S3.";
     archive_s3_region: String = String::new(),
@@ -448,9 +448,11 @@ config_keys! {
     archive_s3_ca_file: PathBuf = PathBuf::new(),
         "CA certificates for verifying the S3 server. If empty, the system's CAs are used.";
     standby_of_archive: String = String::new(),
-        "URL of an archive to follow as a standby. The server restores the archive into its empty store and keeps applying new writes from it. The server is read-only until you run `ombak promote`.";
+        "URL of an archive to follow as a standby. The server restores the archive into its empty store and keeps applying new writes from it. The server accepts no writes until you run `ombak promote`.";
     standby_of_history: String = String::new(),
         "ID of the history (backup timeline) that a standby follows if the archive contains several databases or a fork. The standby still follows later failovers.";
+    standby_stale_reads: bool = false,
+        "Whether a standby or a former primary serves reads to clients, although its data may be out of date. A client that lists several servers can then miss its own writes.";
     standby_without_atomix_maps: bool = false,
         "Whether a standby skips the Atomix maps in the archive. This is useful for a standby on Cassandra, because \
          the Cassandra store does not support Atomix maps.";

@@ -10,7 +10,7 @@ use super::machine::random;
 use super::options::{map_options, store_options};
 use crate::admin::config::{Config, Settings, StoreKind};
 use crate::backup::archive::{Following, LineageFile};
-use crate::domain::dot::ActorId;
+use crate::domain::dot::{ActorId, Time};
 use crate::store::cassandra::CassandraStore;
 use crate::store::embedded::{Backlog, Durability, EmbeddedStore, Idleness};
 use crate::store::maps::MapStore;
@@ -28,7 +28,6 @@ pub(super) struct OpenStore {
     pub(super) following: Option<Following>,
     /// It is closed while clients may not write.
     pub(super) fence: Arc<Fence>,
-    /// With Cassandra, the nodes' clocks show a wrong time.
     _clock_watcher: Option<AbortOnDropHandle<()>>,
 }
 
@@ -40,7 +39,8 @@ enum Kind {
 impl OpenStore {
     /// `serves` tells a server from a command.
     pub(super) async fn open(settings: &Settings, idleness: Arc<Idleness>, serves: bool) -> Result<Self, ServerError> {
-        let (config, extra, fence) = (&settings.config, &settings.extra, Arc::<Fence>::default());
+        let (config, extra) = (&settings.config, &settings.extra);
+        let fence = Arc::new(Fence::new(extra.standby_stale_reads));
         let of_directory = Arc::new(Backlog::new(&config.data_dir, extra.archive_backlog_bytes_max));
         let backlog = (!extra.archive_url.is_empty()).then(|| of_directory.clone());
         // Writes pay for a fence only if it can ever be closed.
@@ -62,7 +62,12 @@ impl OpenStore {
             ),
             Kind::Cassandra(_) => LineageFile::absent(of_directory.dir()),
         };
-        let _clock_watcher = (serves && matches!(kind, Kind::Embedded(_))).then(|| clock_file::keep(&config.data_dir));
+        let last_use = match &kind {
+            Kind::Embedded(store) => store.grant(Time(0)).ok().map(|grant| grant.after),
+            Kind::Cassandra(store) => Some(store.last_use().await.map_err(ServerError::Cluster)?),
+        };
+        clock_file::load(&config.data_dir, last_use, matches!(kind, Kind::Cassandra(_)));
+        let _clock_watcher = serves.then(|| clock_file::keep(&config.data_dir));
         let mut store = Self { kind, backlog, lineage: Arc::new(lineage), following: None, fence, _clock_watcher };
         let objects = store.objects();
         let following = objects.records().await.and_then(|stored| Following::find(&stored.records));
@@ -136,7 +141,6 @@ fn open_embedded(
     idleness: Arc<Idleness>,
     backlog: Option<Arc<Backlog>>,
 ) -> Result<EmbeddedStore, ServerError> {
-    clock_file::load(&config.data_dir);
     let mut options = store_options(config, ActorId(random()? as u64), idleness);
     if fault::is_planted("ack-before-disk") {
         options.durability = Durability::Relaxed(Duration::from_secs(60));

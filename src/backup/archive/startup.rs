@@ -35,8 +35,11 @@ impl Overview {
         self.tree.nodes().any(Node::may_have_data)
     }
 
-    pub(crate) fn own_history(&self) -> Option<String> {
-        self.tree.last_of(&self.origin).map(Node::to_string)
+    /// A history whose data a start with an empty store would hide. The name and path of a server can change, so the
+    /// histories of other origins count too.
+    pub(crate) fn used_history(&self) -> Option<String> {
+        let other = || self.tree.candidates().into_iter().find(|node| node.may_have_data());
+        self.tree.last_of(&self.origin).or_else(other).map(Node::to_string)
     }
 
     /// The current history, if its primary has this server's name and path.

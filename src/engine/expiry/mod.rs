@@ -193,7 +193,7 @@ impl Inner {
                 return Ok(None);
             };
             // The removal cannot be undone, so a recent jump of the clock must not be its only reason.
-            let is_older = wall_clock::unconfirmed_since().is_some_and(|jump| lifetime.written < jump);
+            let is_older = wall_clock::suspect_since().is_some_and(|jump| lifetime.written < jump);
             if is_older && lifetime.is_alive(self.cautious_time()) {
                 return Err(Cause::WrongClock.error().into());
             }

@@ -107,6 +107,8 @@ pub(super) struct Leases {
     clock_check: ClockCheck,
     /// The time of the last dot that the store has drawn for itself.
     drawn: AtomicU64,
+    /// The end of the previous lease on this server's slot.
+    previous_bound: AtomicU64,
 }
 
 impl Leases {
@@ -120,6 +122,7 @@ impl Leases {
             has_left: false.into(),
             clock_check,
             drawn: AtomicU64::new(0),
+            previous_bound: AtomicU64::new(0),
         }
     }
 
@@ -307,6 +310,7 @@ impl Leases {
                     self.drawn.store(0, Ordering::Release);
                 }
                 *self.lease() = Some(lease);
+                self.previous_bound.store(issued.0, Ordering::Release);
                 return Ok(());
             }
         }
@@ -317,6 +321,14 @@ impl Leases {
                 self.options.slots_max
             ),
         })
+    }
+
+    /// The last time at which another server has had a lease in this datacenter, or zero.
+    pub(super) async fn last_use(&self) -> Result<Time, DatabaseError> {
+        let own = self.lease().map(|lease| lease.actor);
+        let others = self.local_slots().await?.into_iter().filter(|slot| Some(slot.actor) != own);
+        let bounds = others.map(|slot| slot.bound).filter(|bound| !self.is_far_ahead(*bound));
+        Ok(bounds.fold(Time(self.previous_bound.load(Ordering::Acquire)), Time::max).min(self.clock.wall()))
     }
 
     /// Whether a server without this feature has a lease in this datacenter.

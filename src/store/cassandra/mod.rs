@@ -305,6 +305,11 @@ impl CassandraStore {
         Ok(Self { identity, options, reader, writer, records, claims, keys, heartbeat, is_closed })
     }
 
+    /// The last time at which another server has used the keyspace in this datacenter, or zero.
+    pub(crate) async fn last_use(&self) -> Result<Time, StoreError> {
+        self.reader.leases.last_use().await.map_err(|error| error.told(true))
+    }
+
     /// The same store behind a fence.
     pub(crate) fn behind(self, fence: Option<Arc<Fence>>) -> Self {
         if let Some(fence) = fence {

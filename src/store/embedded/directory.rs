@@ -11,7 +11,7 @@ use super::log::LogError;
 use super::log::disk::Disk;
 use super::tree::file_fault::FileFault;
 use super::tree::table_list::FILES_DIR;
-use crate::store::LAST_BACKUP_FILE;
+use crate::store::{CLOCK_FILE, LAST_BACKUP_FILE};
 use crate::support::file_lock::FileLock;
 use crate::support::receipt::StoreError;
 
@@ -35,9 +35,9 @@ pub(super) const LOG_DIR: &str = "log";
 pub(super) const BACKLOG_DIR: &str = "backlog";
 
 /// Files that a directory without a format may have: the lock, a format that was not written completely, the
-/// directory that file systems have at their roots, and the trace of a backup of Cassandra.
+/// directory that file systems have at their roots, and the files of a server that used Cassandra.
 /// A server also binds its control socket before its first restore.
-const NOT_FOREIGN: [&str; 5] = ["LOCK", "FORMAT.new", "lost+found", LAST_BACKUP_FILE, "control.sock"];
+const NOT_FOREIGN: [&str; 6] = ["LOCK", "FORMAT.new", "lost+found", LAST_BACKUP_FILE, CLOCK_FILE, "control.sock"];
 
 /// The part of an unknown format that an error shows, in bytes.
 const FORMAT_SHOWN_BYTES_MAX: usize = 64;

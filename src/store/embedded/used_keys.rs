@@ -39,7 +39,7 @@ impl UsedKeys for EmbeddedStore {
     ) -> StoreFuture<'b, Reserved<'a>> {
         Box::pin(async move {
             match self.read_with(receipt, move |view| find(view, &write.id)).await? {
-                Some(used) if used.is_kept(limits.retention, now()) => Ok(Reserved::Used(used.fingerprint)),
+                Some(used) if is_in_force(&used, limits.retention) => Ok(Reserved::Used(used.fingerprint)),
                 _ if self.count() >= limits.keys_max => Err(Cause::TooManyKeys.error()),
                 old => Ok(Reserved::Free(Box::new(FreeKey { store: self, write, has_row: old.is_some() }))),
             }
@@ -60,12 +60,12 @@ impl UsedKeys for EmbeddedStore {
 
     fn forget(&self, KeyLimits { retention, keys_max }: KeyLimits) -> StoreFuture<'_, ()> {
         Box::pin(async move {
-            let (began, counted, mut pacer) = (now(), self.count(), Pacer::begin());
+            let (began, counted, mut pacer) = (Time::of(wall_clock::system_time()), self.count(), Pacer::begin());
             let (mut after, mut kept) = (Some(Bytes::from_static(row_key::used_keys())), 0);
             while let Some(row) = after {
                 let tree = self.commits.tree.clone();
                 let (keys, next) = aside(move || page_after(&tree, &row)).await?;
-                let (young, old): (Vec<_>, Vec<_>) = keys.into_iter().partition(|key| key.is_kept(retention, now()));
+                let (young, old): (Vec<_>, Vec<_>) = keys.into_iter().partition(|key| is_kept(key, retention));
                 // Later writes have counted their keys themselves.
                 (after, kept) = (next, kept + young.iter().filter(|key| key.time < began).count());
                 if !old.is_empty() {
@@ -134,9 +134,16 @@ impl Attempt for FreeKey<'_> {
     }
 }
 
-/// The time by which keys are forgotten. A recent jump of the clock does not count.
-fn now() -> Time {
-    Time::of(UNIX_EPOCH + wall_clock::without_lead(wall_clock::now))
+fn is_in_force(key: &UsedKey, retention: Duration) -> bool {
+    match wall_clock::is_lead_estimated() {
+        true => key.is_kept(retention, Time::of(wall_clock::system_time())),
+        false => is_kept(key, retention),
+    }
+}
+
+/// A recent jump of the clock does not count towards the age of a key.
+fn is_kept(key: &UsedKey, retention: Duration) -> bool {
+    key.is_kept(retention, Time::of(UNIX_EPOCH + wall_clock::now_for(Duration::from_micros(key.time.0))))
 }
 
 fn lock(old_keys: &Mutex<()>) -> MutexGuard<'_, ()> {
@@ -179,7 +186,7 @@ fn delete(
     old: &[UsedKey],
     retention: Duration,
 ) -> Result<(), StoreError> {
-    let (view, now) = (commits.tree.view(), now());
-    let is_old = |id: &KeyId| matches!(find(&view, id), Ok(Some(key)) if !key.is_kept(retention, now));
+    let view = commits.tree.view();
+    let is_old = |id: &KeyId| matches!(find(&view, id), Ok(Some(key)) if !is_kept(&key, retention));
     commits.write(LogEntry::ForgottenKeys(old.iter().map(|key| key.id).filter(is_old).collect())).map(drop)
 }

@@ -21,6 +21,7 @@ use crate::store::embedded::Idleness;
 use crate::store::embedded::offline::Staging;
 use crate::store::records;
 use crate::support::receipt::{Cause, Receipt};
+use crate::support::wall_clock;
 
 /// How long an empty store waits for its archive. A primary and its standby may have been started together.
 const ARCHIVE_WAIT_TIME: Duration = Duration::from_secs(60);
@@ -123,12 +124,13 @@ impl<'a> Opening<'a> {
                  {successor}. Set standby_of_archive to follow it. To start a new database, use another archive_url"
             ));
         }
-        match overview.own_history().filter(|_| !extra.archive_allow_empty_start) {
+        match overview.used_history().filter(|_| !extra.archive_allow_empty_start) {
             None => Ok(()),
             Some(history) => Err(format!(
-                "the data directory is empty, but the archive has data from this server name and path, in {history}. \
-                 Check that the data volume is mounted. To restore the data, set archive_restore_if_empty = true. To \
-                 start with an empty database, start once with archive_allow_empty_start = true"
+                "the data directory is empty, but the archive has data, in {history}. Check that the data volume is \
+                 mounted. To restore the data, set archive_restore_if_empty = true. To follow that database, set \
+                 standby_of_archive. To start an empty database, use another archive_url, or start once with \
+                 archive_allow_empty_start = true"
             )),
         }
     }
@@ -173,6 +175,8 @@ impl<'a> Opening<'a> {
             restored = restore.run(self.settings) => restored?,
             never = log_progress(base, log) => match never {},
         };
+        // The new store has no other record of the time.
+        wall_clock::resume(None, false, wall_clock::now().checked_sub(plan.end_time().age()));
         if let Some(names) = restored.left_out {
             tracing::warn!(target: "ombak::server::archive", names, "Atomix maps are left out");
         }

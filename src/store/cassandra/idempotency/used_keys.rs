@@ -9,6 +9,7 @@ use crate::store::used_keys::{Attempt, KeyLimits, KeyedWrite, Reserved, UsedKeys
 use crate::store::{Demand, Resolve, StoreFuture};
 use crate::support::receipt::{Receipt, StoreError};
 use crate::support::telemetry::work::in_remote_store;
+use crate::support::wall_clock;
 
 impl UsedKeys for CassandraStore {
     fn reserve<'a: 'b, 'b>(
@@ -42,7 +43,8 @@ impl UsedKeys for CassandraStore {
 
     fn forget(&self, limits: KeyLimits) -> StoreFuture<'_, ()> {
         Box::pin(async move {
-            let horizon = self.keys.horizon(limits.retention + self.options.clock_skew_max);
+            let margin = self.options.clock_skew_max + wall_clock::unconfirmed_lead();
+            let horizon = self.keys.horizon(limits.retention + margin);
             self.check_time()?;
             self.writer.doubts.forget_before(horizon);
             self.keys.forget_before(horizon).await
