@@ -96,7 +96,7 @@ fn every_write_that_was_acknowledged_during_an_archive_outage_is_merged_once() {
 
     fs::rename(&away, site.dir.join("archive")).unwrap();
     let promoted = site.standby();
-    promoted.printed(&["promote"]);
+    promoted.printed(&["promote", "--accept-loss"]);
     for connection in 0..CONNECTIONS {
         promoted.printed(&["update", "counters/b", &format!("mixed-{connection}"), &PROMOTED_INCREMENT.to_string()]);
     }

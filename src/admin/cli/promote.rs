@@ -11,16 +11,22 @@ use crate::admin::control::{Promoted, Request, explain_unsupported};
 
 #[derive(Debug, Args)]
 pub(crate) struct PromoteArgs {
-    /// Fail unless the primary hands over or has stopped cleanly. Use this for a planned failover
-    #[arg(long, conflicts_with = "force")]
+    /// Fail unless the primary hands over or has stopped cleanly. This is the default
+    #[arg(long, conflicts_with_all = ["accept_loss", "force"])]
     lossless: bool,
+    /// Take over even if the primary does not respond, without the writes that it has not archived
+    #[arg(long)]
+    accept_loss: bool,
     /// Accept writes even if the archive is unreachable, writes are missing, or another server has taken over
     #[arg(long)]
     force: bool,
 }
 
 pub(crate) async fn run(args: &PromoteArgs, data_dir: &Path) -> Result<Outcome, CliError> {
-    let request = if args.lossless { Request::PromoteLossless } else { Request::Promote { is_forced: args.force } };
+    let request = match args.accept_loss || args.force {
+        true => Request::Promote { is_forced: args.force },
+        false => Request::PromoteLossless,
+    };
     let promoted = tokio::select! {
         biased;
         Ok(()) = interrupted() => {
@@ -34,7 +40,7 @@ pub(crate) async fn run(args: &PromoteArgs, data_dir: &Path) -> Result<Outcome, 
             return Err(CliError::failed("the server has stopped: start it, and run `ombak promote` again".to_owned()));
         }
         Err(CliError::Failed { reason }) => {
-            return Err(CliError::Failed { reason: explain_unsupported(reason, "--lossless") });
+            return Err(CliError::Failed { reason: explain_unsupported(reason, "a promotion without --accept-loss") });
         }
         promoted => promoted?,
     };

@@ -216,7 +216,7 @@ async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Re
             admin.engine.buckets().unused_types().await.map(Answer::done).map_err(EngineError::from)?
         }
         Request::Promote { is_forced } => {
-            let mode = if is_forced { PromotionMode::Forced } else { PromotionMode::Normal };
+            let mode = if is_forced { PromotionMode::Forced } else { PromotionMode::AcceptingLoss };
             served.archive.promote(mode).await.map_or_else(Answer::failed, Answer::done)
         }
         Request::PromoteLossless => {

@@ -127,8 +127,8 @@ enum Command {
     /// Promote a running standby to primary
     ///
     /// The standby writes a marker to the archive that tells the old primary to stop, and then applies the remaining
-    /// writes. If the old primary does not respond, any writes that it has not uploaded are lost. With --lossless, the
-    /// command fails in that case.
+    /// writes. The command fails if the old primary neither responds nor has stopped cleanly, unless you pass
+    /// --accept-loss.
     Promote(cli::promote::PromoteArgs),
     /// Export objects and data types as JSON Lines
     ///

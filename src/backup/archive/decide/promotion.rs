@@ -20,7 +20,7 @@ pub(crate) enum PromotionMode {
     /// Nothing. The primary must hand over, or must have stopped cleanly.
     Lossless,
     /// The writes that a silent primary has not archived.
-    Normal,
+    AcceptingLoss,
     /// Also archived writes, and the guarantee that only one promotion succeeds.
     Forced,
 }
@@ -79,7 +79,7 @@ pub(in crate::backup::archive) enum Refusal {
     #[error(
         "the primary does not respond and did not stop cleanly, so it may have writes that are not in the archive. \
          Start it or restore its access to the archive, and run the command again. If the primary is lost for good, \
-         run `ombak promote` without --lossless"
+         run `ombak promote --accept-loss` to give up those writes"
     )]
     Silent,
     #[error("the primary's last writes have not arrived yet. Make sure that it is running and can reach the archive")]

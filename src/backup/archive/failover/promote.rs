@@ -60,7 +60,10 @@ async fn promote(
                     "This server stays a standby, and follows the new primary automatically unless `ombak status` \
                      reports a problem. --force would stop the new primary and strand its writes"
                 }
-                (false, PromotionMode::Lossless) => "This server is still a standby: see `ombak status`",
+                // The refusal names its own remedy.
+                (false, PromotionMode::Lossless) if matches!(error, ArchiveError::Refused(_)) => {
+                    "This server is still a standby: see `ombak status`"
+                }
                 (false, _) => "--force promotes this server with the writes that it has",
             };
             return Err(ArchiveError::Refused(format!("{error}. {consequence}")));

@@ -240,8 +240,8 @@ impl Host {
             return false;
         };
         world.count(match mode {
-            PromotionMode::Lossless => "promotions with --lossless",
-            PromotionMode::Normal => "promotions without a flag",
+            PromotionMode::Lossless => "lossless promotions",
+            PromotionMode::AcceptingLoss => "promotions with --accept-loss",
             PromotionMode::Forced => "promotions with --force",
         });
         if let Some(history) = followed.filter(|_| mode != PromotionMode::Forced && world.has_exclusive_create) {

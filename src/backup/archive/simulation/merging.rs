@@ -137,7 +137,7 @@ pub(super) async fn schedule(cluster: &Cluster) -> Result<(), String> {
     let stranded_replacement = maybe_replace(cluster, former);
     (0..=world.below(2)).for_each(|_| former.write());
     former.kill();
-    ensure(primary.promote(PromotionMode::Normal).await, "a promotion after a crash failed")?;
+    ensure(primary.promote(PromotionMode::AcceptingLoss).await, "a promotion after a crash failed")?;
     sleep(Duration::from_secs(8)).await;
     let is_reported_early = !world.one_in(3);
     if is_reported_early {

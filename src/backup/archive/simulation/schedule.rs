@@ -13,7 +13,7 @@ use super::machine::Fault;
 use super::merging::merge_all;
 use super::verdict::{self, Expectation};
 use crate::backup::archive::Moment;
-use crate::backup::archive::PromotionMode::{Forced, Lossless, Normal};
+use crate::backup::archive::PromotionMode::{AcceptingLoss, Forced, Lossless};
 use crate::backup::archive::problem::Conflict;
 use crate::backup::archive::record::Reason;
 use crate::backup::archive::tree::TreeReader;
@@ -36,13 +36,13 @@ pub(super) async fn ordinary(cluster: &Cluster) -> Result<(), String> {
 
 async fn ordinary_event(cluster: &Cluster) {
     let (world, primary, standby) = (&cluster.world, cluster.prefer(Host::is_primary), cluster.prefer(is_standby));
-    let (any, mode, event) = (world.pick(cluster.members()), world.pick(&[Lossless, Normal]), world.below(12));
+    let (any, mode, event) = (world.pick(cluster.members()), world.pick(&[Lossless, AcceptingLoss]), world.below(12));
     // The first event crashes the primary while all its writes are archived.
     world.pause(if event == 0 { 0 } else { 1500 }).await;
     match event {
         0 => {
             primary.kill();
-            world.require(standby.promote(Normal).await, "a promotion after a crash failed");
+            world.require(standby.promote(AcceptingLoss).await, "a promotion after a crash failed");
         }
         1 | 2 => world.require(standby.promote(mode).await, "a planned promotion failed"),
         3 => {
@@ -155,7 +155,7 @@ async fn promote(host: &Host) {
     if host.world.one_in(4) {
         disturb(host);
     }
-    host.promote(host.world.pick(&[Lossless, Lossless, Lossless, Normal, Normal, Forced])).await;
+    host.promote(host.world.pick(&[Lossless, Lossless, Lossless, AcceptingLoss, AcceptingLoss, Forced])).await;
 }
 
 async fn chaotic_event(cluster: Arc<Cluster>) {

@@ -13,7 +13,7 @@ use super::merging::merge_all;
 use super::run::run;
 use super::verdict::Expectation::{ConflictsReported, LossesReported, NoProblem};
 use super::verdict::{ensure, wait_for};
-use crate::backup::archive::PromotionMode::{Forced, Lossless, Normal};
+use crate::backup::archive::PromotionMode::{AcceptingLoss, Forced, Lossless};
 use crate::backup::archive::history::{History, SUCCESSOR};
 use crate::backup::archive::problem::{Conflict, Obstacle};
 use crate::backup::archive::record::Reason;
@@ -65,7 +65,7 @@ async fn strand_a_write(cluster: &Cluster) -> Result<u64, String> {
     let [first, second, ..] = &cluster.hosts;
     first.write();
     first.kill();
-    ensure(second.promote(Normal).await, "the promotion failed")?;
+    ensure(second.promote(AcceptingLoss).await, "the promotion failed")?;
     settle().await;
     wait_for(cluster, LossesReported).await?;
     reports_stranded(second, first.history()).map(|()| first.history())
@@ -209,7 +209,7 @@ fn a_clean_stop_is_not_trusted_after_the_primary_has_left_the_archive() {
         primary.start_without_archive();
         settle().await;
         primary.write();
-        ensure(!standby.promote(Lossless).await && !standby.promote(Normal).await, "there are two primaries")?;
+        ensure(!standby.promote(Lossless).await && !standby.promote(AcceptingLoss).await, "there are two primaries")?;
         ensure(standby.status().unwrap().obstacle == Some(Obstacle::PrimaryLeft), "the standby reports nothing")?;
         primary.kill();
         wait_for(cluster, NoProblem).await
@@ -331,7 +331,10 @@ fn an_unfinished_promotion_does_not_hide_the_writes_of_a_moved_primary() {
     check(true, None, async |cluster| {
         let [first, second, _, spare] = &cluster.hosts;
         first.kill();
-        ensure(timeout(Duration::from_secs(2), second.promote(Normal)).await.is_err(), "the promotion has finished")?;
+        ensure(
+            timeout(Duration::from_secs(2), second.promote(AcceptingLoss)).await.is_err(),
+            "the promotion has finished",
+        )?;
         second.kill();
         cluster.move_directory(first);
         first.start();
