@@ -257,6 +257,11 @@ impl Engine {
         self.late_races.is_some()
     }
 
+    /// Refuses a client's request on a standby or a former primary, unless the operator allows stale reads.
+    pub(crate) fn check_fresh(&self) -> Result<(), StoreError> {
+        self.inner.store.abilities().check_fresh()
+    }
+
     /// Takes in the changes of bucket types and properties that other servers have acknowledged.
     pub(crate) async fn catch_up(&self) {
         self.inner.buckets.catch_up().await;

@@ -75,7 +75,8 @@ fn a_standby_ends_equal_to_its_primary_and_a_restore_has_an_earlier_moment() {
     let [first, keyspace, earlier] = ["first", "keyspace", "earlier"].map(|name| dir.path().join(name));
     let url = format!("file://{}/archive", dir.path().display());
     let interval = ("OMBAK_ARCHIVE_INTERVAL_MS", "100");
-    let mut primary = start_embedded_with(&first, &[("OMBAK_ARCHIVE_URL", &url), interval]);
+    let mut primary =
+        start_embedded_with(&first, &[("OMBAK_ARCHIVE_URL", &url), interval, ("OMBAK_STANDBY_STALE_READS", "true")]);
     make(&primary, 0..100);
     wait_until_shipped(&primary);
     let env = [("OMBAK_STANDBY_OF_ARCHIVE", &url[..]), interval];
@@ -98,7 +99,10 @@ fn a_standby_ends_equal_to_its_primary_and_a_restore_has_an_earlier_moment() {
     assert!(refusal.contains("the keyspace is a standby"), "{refusal}");
     expect_refusal(on_cluster(&keyspace).args(["cassandra", "check"]).output().unwrap(), "the keyspace is a standby");
 
-    let mut standby = Server::start_on(&keyspace, &[env[0], interval, ("OMBAK_STANDBY_WITHOUT_ATOMIX_MAPS", "true")]);
+    let mut standby = Server::start_on(
+        &keyspace,
+        &[env[0], interval, ("OMBAK_STANDBY_STALE_READS", "true"), ("OMBAK_STANDBY_WITHOUT_ATOMIX_MAPS", "true")],
+    );
     assert!(standby.connect().refused(&write(0)).contains("this server is a standby"));
     make(&primary, 200..300);
     assert!(standby.printed(&["promote", "--lossless"]).contains("all writes that the former primary"));
@@ -137,7 +141,10 @@ fn after_a_gap_a_standby_equals_its_primary_keeps_following_and_is_promoted() {
     change_randomly(&primary, random, 200);
     change_large_set(&primary, 0);
     wait_until_shipped(&primary);
-    let mut standby = Server::start_on(&keyspace, &[("OMBAK_STANDBY_OF_ARCHIVE", &url), interval]);
+    let mut standby = Server::start_on(
+        &keyspace,
+        &[("OMBAK_STANDBY_OF_ARCHIVE", &url), interval, ("OMBAK_STANDBY_STALE_READS", "true")],
+    );
     standby.warnings();
     wait_until_followed(&primary, &standby);
     stop(primary);
@@ -181,7 +188,7 @@ fn a_promoted_standby_merges_stranded_writes_and_counts_a_retry_once() {
     make(&primary, 50..200);
     assert_eq!(["a", "b", "c"].map(|key| increment(&primary, key)), [1, 2, 3]);
     drop(primary);
-    standby.printed(&["promote"]);
+    standby.printed(&["promote", "--accept-loss"]);
     assert_eq!(increment(&standby, "b"), 1);
 
     let mut primary = start_embedded_with(&first, &env);

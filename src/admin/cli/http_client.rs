@@ -17,6 +17,7 @@ use tokio_util::either::Either;
 use super::CliError;
 use super::advice::LOG_IN;
 use super::connection::Server;
+use super::stale::warn_of_stale_data;
 use crate::api::pbc::client::{Protocol, with_timeout};
 use crate::support::tls::Protocols;
 
@@ -109,6 +110,7 @@ impl<'a> HttpClient<'a> {
         wait: Duration,
     ) -> Result<Response<Incoming>, Break> {
         let mut request = Request::builder().method(method).uri(path).header("host", &self.server.address);
+        request = request.header("cache-control", "max-stale");
         if let Some((media_type, _)) = &body {
             request = request.header("content-type", *media_type);
         }
@@ -127,6 +129,9 @@ impl<'a> HttpClient<'a> {
             let Server { address, entry, .. } = self.server;
             let checked = Protocol::Http.check_port(address, entry.tls.clone()).await;
             checked.map_err(|wrong| Break::Refused(format!("cannot connect to {address}: {wrong}")))?;
+        }
+        if response.as_ref().is_ok_and(|response| response.headers().contains_key("warning")) {
+            warn_of_stale_data();
         }
         response.map_err(lost)
     }

@@ -84,7 +84,7 @@ fn raw(text: &OsString) -> Bytes {
 }
 
 pub(crate) async fn buckets(args: &BucketsArgs, effective: &Effective) -> Result<Outcome, CliError> {
-    let client = args.list.server.server(effective).await?.connect().await?;
+    let client = args.list.server.server(effective).await?.connect_to_any_role().await?;
     print("buckets", Listing::Buckets(raw(&args.bucket_type)), &args.list, client).await
 }
 

@@ -40,6 +40,7 @@ pub(crate) mod search;
 mod search_query;
 pub(crate) mod security;
 mod serve;
+mod stale;
 pub(crate) mod status;
 mod status_summary;
 mod target;

@@ -60,8 +60,10 @@ async fn probe(server: &ServerArgs, effective: &Effective) -> Result<Option<Node
     if !server.selects_listener() {
         return call(&effective.config.data_dir, &Request::Node).await.map(Some);
     }
-    server.server(effective).await?.connect().await?.ping().await?;
-    Ok(None)
+    match server.server(effective).await?.connect().await?.ping().await {
+        Err(error) if !error.is_from_standby() => Err(error.into()),
+        _ => Ok(None),
+    }
 }
 
 pub(crate) async fn ping(args: &PingArgs, effective: &Effective) -> Result<Outcome, CliError> {

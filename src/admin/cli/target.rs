@@ -85,7 +85,7 @@ impl BucketArgs {
 
     /// Connects over Protocol Buffers, and warns if the argument is the name of a bucket type.
     pub(super) async fn connect(&self, args: &ServerArgs, effective: &Effective) -> Result<Client, CliError> {
-        let mut client = args.server(effective).await?.connect().await?;
+        let mut client = args.server(effective).await?.connect_to_any_role().await?;
         let Some(name) = BareName::of(&self.bucket) else { return Ok(client) };
         // Over PBC, asking for a missing type counts as a failed request.
         let is_checked = args.host.is_none() && name.check_locally(&effective.config.data_dir).await;

@@ -129,6 +129,7 @@ impl MapService for MapServer {
         monitored::note(&request, |get| (&get.header, &get.key, &None));
         let GetRequest { header, key } = request.into_inner();
         let (partition, key) = self.locate(&sender, Permission::ATOMIX_GET, header, key)?;
+        self.maps.check_fresh().map_err(|error| status(&error))?;
         let mut memory = self.allowance();
         loop {
             let term = self.admit(partition)?;

@@ -14,8 +14,9 @@ use super::exchange::{Exchange, Held};
 use super::guarantees::{IDEMPOTENCY_KEY, IDEMPOTENT_REPLAYED};
 use super::request::Head;
 use super::response::{Response, drop_body};
+use super::standby;
 use super::work::AtWork;
-use crate::engine::Engine;
+use crate::engine::{Engine, EngineError};
 use crate::support::budget::Reservation;
 use crate::support::door::Caller;
 use crate::support::receipt::Receipt;
@@ -46,6 +47,7 @@ pub(super) async fn answer<A: Api>(
     let listed_bucket = label.named_bucket().filter(|_| label.key.is_none());
     at_work.list(label.kind, trace.began(), listed_bucket.map(|name| bucket_text(&name.bucket_type, &name.bucket)));
     let (mut held, mut receipt) = (Held::new(&head, body), Receipt::default());
+    let mut is_stale = false;
     let (answered, work) = {
         // The future is large. Pinning it here avoids a move.
         let answering = pin!(async {
@@ -58,7 +60,15 @@ pub(super) async fn answer<A: Api>(
             if let Some(preflight) = server.guests.preflight(&head) {
                 return Ok(preflight);
             }
-            let exchange = Exchange { head: &head, server, at_work: &at_work, held: &mut held };
+            let mut exchange = Exchange { head: &head, server, at_work: &at_work, held: &mut held };
+            let engine = api.engine().filter(|_| !label.is_of_server && A::is_of_data(&route));
+            if let Some(Err(refusal)) = engine.map(Engine::check_fresh) {
+                is_stale = standby::accepts_stale_data(&head);
+                if !is_stale {
+                    exchange.skip_body().await;
+                    return A::turn_away(&head).ok_or_else(|| EngineError::from(refusal).into());
+                }
+            }
             api.answer(&route, exchange, &mut receipt).await
         });
         counted(trace.span(), Some(trace.began()), caught("an HTTP request", answering)).await
@@ -78,6 +88,9 @@ pub(super) async fn answer<A: Api>(
         reason = (log.all || monitor::is_on()).then(|| error.to_string());
         error.response(receipt.is_applied())
     });
+    if is_stale {
+        standby::mark_as_stale(&mut response);
+    }
     if receipt.is_replayed() {
         response.headers_mut().insert(IDEMPOTENT_REPLAYED, HeaderValue::from_static("true"));
     }

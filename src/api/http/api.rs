@@ -31,6 +31,16 @@ pub(super) trait Api {
         None
     }
 
+    /// Whether a standby refuses a route whose [label](Label::is_of_server) is not of the server.
+    fn is_of_data(_route: &Self::Route) -> bool {
+        true
+    }
+
+    /// The answer with which a standby refuses a client that would not understand the usual error.
+    fn turn_away(_head: &Head) -> Option<Response> {
+        None
+    }
+
     /// Checks the origin and the login, and carries out the request.
     fn answer(
         &self,

@@ -24,6 +24,7 @@ mod request;
 mod response;
 mod riak;
 mod spelling;
+mod standby;
 mod token;
 mod url_escapes;
 mod v1;

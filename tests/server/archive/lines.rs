@@ -130,7 +130,7 @@ fn a_lossless_promotion_waits_for_a_primary_that_cannot_reach_the_archive() {
     let standby = site.standby("standby", &[]);
     own.set(Fault::Refuses);
     make(&primary, 0..10);
-    expect_refusal(standby.ombak(&["promote", "--lossless"]), "run `ombak promote` without --lossless");
+    expect_refusal(standby.ombak(&["promote"]), "run `ombak promote --accept-loss`");
     assert!(site.histories()[0]["promoted_at"].is_null(), "a failed promotion must not stop the primary");
     std::thread::scope(|scope| {
         let promoted = scope.spawn(|| standby.printed(&["promote", "--lossless"]));
@@ -150,7 +150,7 @@ fn stranded_writes_are_reported_restored_and_dismissed() {
     let [standby, other] = ["standby", "other"].map(|name| site.archiving_standby(name));
     own.set(Fault::Refuses);
     make(&primary, 0..3);
-    assert!(text(&standby.ombak(&["promote"]).stderr).contains("has not answered"));
+    assert!(text(&standby.ombak(&["promote", "--accept-loss"]).stderr).contains("has not answered"));
     own.set(Fault::None);
     let old = history_of(&primary);
     wait_for_status(&standby, &format!("up to 3 writes are stranded in history {old}"));
@@ -221,7 +221,7 @@ fn a_lost_volume_is_refused_or_restored_every_time() {
     }
     let second = site.primary("second", &[RESTORE_IF_EMPTY]);
     assert_eq!(metric(&second, "replaced"), Some(1.0), "a second automatic restore must not accept writes");
-    let elsewhere = site.primary("elsewhere", &[]);
+    let elsewhere = site.empty_primary("elsewhere", &[]);
     wait_for_status(&elsewhere, "PROBLEM: this server started with an empty store");
     wait_for_status(&primary, "PROBLEM: the archive has several current histories");
     succeeded(site.archive(&["dismiss", "--history", &history_of(&elsewhere)]));
@@ -357,7 +357,7 @@ fn an_import_into_a_stopped_primary_withdraws_its_clean_stop() {
     fs::write(&lines, r#"{"bucket_type":"counters","bucket":"b","key":"k","type":"counter","value":5}"#).unwrap();
     let mut import = site.command("primary");
     succeeded(import.env("OMBAK_ARCHIVE_URL", &site.url).args(["import", "jsonl"]).arg(lines).output().unwrap());
-    assert!(text(&standby.ombak(&["promote"]).stderr).contains("has not answered"));
+    assert!(text(&standby.ombak(&["promote", "--accept-loss"]).stderr).contains("has not answered"));
     ignore_warnings([standby]);
 }
 

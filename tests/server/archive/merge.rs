@@ -380,7 +380,7 @@ fn a_second_database_is_merged_only_if_it_began_empty() {
     add(&primary, "k", None, 1);
     wait_until_shipped(&primary);
     primary.printed(&["backup", "--checkpoint", site.path("checkpoint").to_str().unwrap()]);
-    let [empty, checkpoint] = ["empty", "checkpoint"].map(|name| site.primary(name, &[]));
+    let [empty, checkpoint] = [site.empty_primary("empty", &[]), site.primary("checkpoint", &[])];
     for server in [&empty, &checkpoint] {
         wait_until_shipped(server);
         add(server, "k", None, 10);
@@ -401,7 +401,7 @@ fn a_primary_without_an_archive_skips_a_write_whose_retry_it_may_have_forgotten(
     wait_until_shipped(&primary);
     ["retried", "untouched"].into_iter().for_each(|name| add(&primary, name, Some("key"), 1));
     drop(primary);
-    standby.printed(&["promote"]);
+    standby.printed(&["promote", "--accept-loss"]);
     add(&standby, "retried", Some("key"), 1);
     let primary = site.primary("primary", &[]);
     wait_until_shipped(&primary);
@@ -526,11 +526,10 @@ fn the_offsets_of_another_server_are_not_merged() {
 #[test]
 fn the_declared_types_of_a_second_database_are_compared() {
     let site = Site::in_directory();
-    let [primary, second] = [("primary", "odd=map"), ("second", "odd=set")].map(|(name, types)| {
-        let server = site.primary(name, &[("OMBAK_BUCKET_TYPES", types)]);
-        wait_until_shipped(&server);
-        server
-    });
+    let primary = site.primary("primary", &[("OMBAK_BUCKET_TYPES", "odd=map")]);
+    wait_until_shipped(&primary);
+    let second = site.empty_primary("second", &[("OMBAK_BUCKET_TYPES", "odd=set")]);
+    wait_until_shipped(&second);
     done(&mut second.connect(), &update("odd", "k", set(&["a"], &[])));
     wait_until_shipped(&second);
     primary.printed(&["promote", "--force"]);

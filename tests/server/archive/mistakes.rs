@@ -60,7 +60,7 @@ fn only_the_current_primary_passes_writez() {
     let primary = site.primary("recovered", &[RESTORE_IF_EMPTY]);
     wait_until_shipped(&primary);
     succeeded(site.restore("drill", &[]));
-    let [drill, empty, old] = ["drill", "empty", "old"].map(|name| site.primary(name, &[]));
+    let [drill, empty, old] = [site.primary("drill", &[]), site.empty_primary("empty", &[]), site.primary("old", &[])];
     assert_eq!(writez([&drill, &empty, &old]), [503; 3]);
     wait_for_status(&primary, "the database has forked");
     assert_eq!(writez([&primary]), [200]);
@@ -148,6 +148,28 @@ fn status_stop_and_restore_report_unarchived_writes() {
 }
 
 #[test]
+fn an_empty_server_with_another_name_or_path_does_not_start_on_a_used_archive() {
+    let site = Site::in_directory();
+    let (url, name) = (("OMBAK_ARCHIVE_URL", &site.url[..]), ("OMBAK_ARCHIVE_SERVER_NAME", "recreated"));
+    let expect_refused = |dir, env: &[_]| {
+        let refusal = site.refusal_to_start(dir, env);
+        assert!(refusal.contains("the archive has data") && refusal.contains("archive_allow_empty_start"), "{refusal}");
+    };
+    let primary = site.primary("data", &[]);
+    make(&primary, 0..10);
+    wait_until_shipped(&primary);
+    expect_refused("elsewhere", &[url]);
+    lose_volume(primary);
+    expect_refused("data", &[url, name]);
+    expect_refused("elsewhere", &[url]);
+    assert_eq!(site.histories().len(), 1);
+    assert_eq!(State::of(&site.primary("data", &[name, RESTORE_IF_EMPTY])), State::after(10));
+    let second = site.primary("elsewhere", &[("OMBAK_ARCHIVE_ALLOW_EMPTY_START", "true")]);
+    assert_eq!(State::of(&second), State::after(0));
+    ignore_warnings([second]);
+}
+
+#[test]
 fn an_empty_server_does_not_start_while_its_archive_is_unreachable() {
     let site = Site::new();
     lose_volume(site.primary("data", &[]));
@@ -159,7 +181,7 @@ fn an_empty_server_does_not_start_while_its_archive_is_unreachable() {
             refusal.is_finished() || site.s3.requests(&["list-type"]).len() > before + 3
         });
         site.s3.set(Fault::None);
-        assert!(refusal.join().unwrap().contains("the archive has data from this server name and path"));
+        assert!(refusal.join().unwrap().contains("the archive has data, in history"));
     });
 }
 
@@ -251,7 +273,7 @@ fn a_primary_that_cannot_be_fenced_closes_its_connections_and_remembers_its_repl
 fn a_primary_that_began_empty_keeps_its_clients_beside_a_later_empty_server() {
     let site = Site::in_directory();
     let start = |name| {
-        let server = site.primary(name, &[]);
+        let server = site.empty_primary(name, &[]);
         wait_until_shipped(&server);
         server
     };

@@ -20,6 +20,7 @@ mod mounts;
 mod resync;
 mod runbooks;
 mod s3;
+mod stale;
 mod standby;
 mod storage;
 mod takeover;
@@ -38,6 +39,9 @@ use crate::archives::{State, files, history_of, stop};
 use crate::dumps::{embedded, succeeded};
 use crate::support::{Env, Server, http_get, serve, sized, text, wait_until};
 
+/// Most tests read the data of standbys and former primaries.
+const STALE_READS: (&str, &str) = ("OMBAK_STANDBY_STALE_READS", "true");
+
 /// An archive, and a place for data directories.
 struct Site {
     url: String,
@@ -54,7 +58,7 @@ impl Site {
         let s3 = S3::start(&dir.path().join("s3"));
         // Idle servers poll the archive at this interval, which takes much of the CPU time of these tests.
         let interval = ("OMBAK_ARCHIVE_INTERVAL_MS", sized("125", "50"));
-        let env = [("AWS_ACCESS_KEY_ID", KEY_ID), ("AWS_SECRET_ACCESS_KEY", SECRET), interval];
+        let env = [("AWS_ACCESS_KEY_ID", KEY_ID), ("AWS_SECRET_ACCESS_KEY", SECRET), interval, STALE_READS];
         let env = env.into_iter().chain([("OMBAK_ARCHIVE_S3_ENDPOINT", &s3.endpoint[..])]);
         let (env, pieces) =
             (env.map(|(name, value)| (name, value.to_owned())).collect(), dir.path().join("s3/backups/a/b"));
@@ -97,6 +101,17 @@ impl Site {
 
     fn primary(&self, name: &str, more: Env) -> Server {
         self.start(name, &[&[("OMBAK_ARCHIVE_URL", &self.url[..])], more].concat())
+    }
+
+    /// A second database that began empty. It first started while the archive's disk was not mounted.
+    fn empty_primary(&self, name: &str, more: Env) -> Server {
+        let mount_point = self.path(&format!("mount of {name}"));
+        std::os::unix::fs::symlink("unmounted", &mount_point).unwrap();
+        let url = format!("file://{}/archive", mount_point.display());
+        let mut first = self.start(name, &[&[("OMBAK_ARCHIVE_URL", &url[..])], more].concat());
+        first.kill();
+        first.warnings();
+        self.primary(name, more)
     }
 
     fn standby(&self, name: &str, more: Env) -> Server {

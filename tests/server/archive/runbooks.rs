@@ -169,7 +169,7 @@ fn the_failover_runbook_keeps_every_write() {
     assert_eq!(writez([&first, &second]), [200, 503]);
 
     make(&first, 10..20);
-    book.run("second", "promote --lossless");
+    book.run("second", "ombak promote\n");
     assert_eq!((State::of(&second), writez([&first, &second])), (State::after(20), [503, 200]));
 
     make(&second, 20..30);
@@ -183,7 +183,7 @@ fn the_failover_runbook_keeps_every_write() {
     ];
     let mut first = book.site.standby("first", &env);
     wait_until_healthy(&[&first], 30);
-    book.run("first", "promote --lossless");
+    book.run("first", "ombak promote\n");
     assert_eq!(writez([&first, &second]), [200, 503]);
     add_visits(&first, "alice", 1);
     make(&first, 30..40);
@@ -196,7 +196,7 @@ fn the_failover_runbook_keeps_every_write() {
     add_visits(&first, "alice", 10);
     add_visits(&first, "bob", 5);
     first.kill();
-    book.run("second", "ombak promote\n");
+    book.run("second", "promote --accept-loss");
     add_visits(&second, "alice", 1);
     assert_eq!(visits(&second), ["alice=2"]);
 

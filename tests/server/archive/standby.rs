@@ -128,7 +128,7 @@ fn after_a_failover_the_former_primary_comes_back_without_taking_a_write() {
     make(&primary, 0..40);
     wait_until_shipped(&primary);
     drop(primary);
-    let promoted = standby.ombak(&["promote"]);
+    let promoted = standby.ombak(&["promote", "--accept-loss"]);
     assert!(succeeded(promoted).contains("has not answered. The former primary may have later writes"));
     assert_eq!(State::of(&standby), State::after(40));
     expect_refusal(other.ombak(&["promote"]), "another standby was promoted");
@@ -159,7 +159,10 @@ fn a_standby_that_lacks_writes_says_so_and_stops_no_primary() {
     primary.warnings();
     wait_for_status(&standby, "standby: PROBLEM: the archive has a gap");
     assert!(metric(&standby, "failing") == Some(1.0) && State::of(&standby) == State::after(20));
-    expect_refusal(standby.ombak(&["promote"]), "--force promotes this server with the writes that it has");
+    expect_refusal(
+        standby.ombak(&["promote", "--accept-loss"]),
+        "--force promotes this server with the writes that it has",
+    );
     assert!(site.s3.requests(&["PUT", "promoted"]).is_empty());
     site.s3.set(Fault::Refuses);
     assert!(text(&standby.ombak(&["promote", "--force"]).stderr).contains("SlowDown"));
@@ -451,7 +454,8 @@ fn of_two_standbys_that_are_promoted_at_once_only_one_takes_writes() {
             primary.kill();
         }
         site.s3.set(Fault::HangsFor("PUT", "/successor"));
-        let promotions = ["first", "second"].map(|name| site.command(name).arg("promote").spawn().unwrap());
+        let promotions =
+            ["first", "second"].map(|name| site.command(name).args(["promote", "--accept-loss"]).spawn().unwrap());
         wait_until("neither has seen the other", || site.s3.requests(&["PUT", "/successor"]).len() >= 2);
         site.s3.set(Fault::None);
         let promoted = promotions.map(|mut promotion| promotion.wait().unwrap().success());

@@ -48,7 +48,8 @@ fn keys_are_in_archives_standbys_and_checkpoints() {
     let (url, interval) = (format!("file://{}/archive", dir.path().display()), ("OMBAK_ARCHIVE_INTERVAL_MS", "100"));
     increment(&Server::start_on(&data, &[]), "in the base");
     let mut primary = Server::start_on(&data, &[("OMBAK_ARCHIVE_URL", &url), interval]);
-    let standby = Server::start_with(&[("OMBAK_STANDBY_OF_ARCHIVE", &url), interval]);
+    let standby =
+        Server::start_with(&[("OMBAK_STANDBY_OF_ARCHIVE", &url), interval, ("OMBAK_STANDBY_STALE_READS", "true")]);
     increment(&primary, "in the log");
     assert_eq!(status(&primary, "DELETE", &key("counters", "none"), "alone", ""), 204);
     wait_until_shipped(&primary);

@@ -253,7 +253,8 @@ fn a_standby_a_checkpoint_and_a_repaired_store_have_indexes_of_their_own() {
     let checkpoint = &dir.path().join("checkpoint");
     let (url, interval) = (format!("file://{}/archive", dir.path().display()), ("OMBAK_ARCHIVE_INTERVAL_MS", "100"));
     let primary = Server::start_with(&[("OMBAK_ARCHIVE_URL", &url), interval]);
-    let standby = &mut Server::start_with(&[("OMBAK_STANDBY_OF_ARCHIVE", &url), interval]);
+    let standby =
+        &mut Server::start_with(&[("OMBAK_STANDBY_OF_ARCHIVE", &url), interval, ("OMBAK_STANDBY_STALE_READS", "true")]);
     let primary = &mut indexing(primary, "maps/b");
     for (key, all) in [("a", "a"), ("b", "a b")] {
         write(primary, "maps/b", key, "v");

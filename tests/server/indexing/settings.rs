@@ -89,7 +89,8 @@ fn inheritance_survives_a_dump_and_a_promotion() {
     let dir = tempfile::tempdir().unwrap();
     let (url, interval) = (format!("file://{}/archive", dir.path().display()), ("OMBAK_ARCHIVE_INTERVAL_MS", "100"));
     let primary = &mut indexing(Server::start_with(&[("OMBAK_ARCHIVE_URL", &url), interval]), "maps/b");
-    let standby = &mut Server::start_with(&[("OMBAK_STANDBY_OF_ARCHIVE", &url), interval]);
+    let standby =
+        &mut Server::start_with(&[("OMBAK_STANDBY_OF_ARCHIVE", &url), interval, ("OMBAK_STANDBY_STALE_READS", "true")]);
     update_maps(primary, json!({ "r": 1 }));
     wait_until_followed(primary, standby);
     assert_eq!(props(standby, "maps/b")["r"], 1);

@@ -93,6 +93,7 @@ impl Deployment {
             command.env_remove(variable);
         }
         command.env("OMBAK_ARCHIVE_INTERVAL_MS", "50").env("OMBAK_DELETE_MODE", "keep");
+        command.env("OMBAK_STANDBY_STALE_READS", "true");
         command.envs(self.clock.clone()).envs(env.iter().copied());
         Server::try_spawn(command, &data_dir, &data_dir.with_extension("log")).unwrap_or_else(|why| panic!("{why}"))
     }

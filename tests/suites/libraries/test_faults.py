@@ -36,7 +36,7 @@ def test_each_increment_counts_once_and_a_mirror_equals_the_bucket(start, tmp_pa
         server.kill()
         server.start()
 
-    # The former primary keeps running after the promotion, and serves its old data.
+    # The former primary keeps running after the promotion.
     events = [lambda: crash(first), lambda: crash(first), lambda: second.ombak("promote", "--lossless"),
               lambda: crash(second)]
     if IS_CASSANDRA:

@@ -51,7 +51,7 @@ EXPECTED = {
     ("OmbakArchiveStale", "follower"),
     ("OmbakArchiveStale", "replaced"),
     ("OmbakArchiveStrandedWrites", "successor"),
-    ("OmbakArchiveConflict", "empty"),
+    ("OmbakArchiveConflict", "second"),
     ("OmbakArchiveConflict", "successor"),
 }
 
@@ -81,7 +81,7 @@ def wait_for(process, log, pattern):
 class Server:
     def __init__(self, work, name, before=(), **settings):
         self.name, self.data, out = name, work / name / "data", work / name / "out"
-        out.parent.mkdir()
+        out.parent.mkdir(exist_ok=True)
         env = {key: value for key, value in os.environ.items() if not key.startswith("OMBAK_")}
         env |= {"OMBAK_HTTP_LISTEN": "127.0.0.1:0", "OMBAK_GRPC_LISTEN": "127.0.0.1:0"}
         env |= {f"OMBAK_{key.upper()}": str(value) for key, value in settings.items()}
@@ -178,15 +178,19 @@ def start_archives(work):
 
 
 def start_failover_problems(work):
-    """A promoted standby that lacks a write of its primary, and a server that starts empty next to their archive."""
+    """A promoted standby that lacks a write of its primary, and a second database in their archive."""
     url = (work / "stranded").as_uri()
     paused = Server(work, "paused", archive_url=url, archive_interval_ms="1m")
     successor = Server(work, "successor", standby_of_archive=url, archive_url=url)
     assert paused.ask("/buckets/b/keys/k", b"v", "PUT", Content_Type="a/b") == 204
     paused.process.send_signal(signal.SIGSTOP)
-    assert successor.ombak("promote").wait() == 0
+    assert successor.ombak("promote", "--accept-loss").wait() == 0
     paused.process.send_signal(signal.SIGCONT)
-    return successor, Server(work, "empty", archive_url=url)
+    second = Server(work, "second")
+    assert second.ask("/buckets/b/keys/k", b"v", "PUT", Content_Type="a/b") == 204
+    second.process.terminate()
+    assert second.process.wait() == 0
+    return successor, Server(work, "second", archive_url=url)
 
 
 def make_causes(loaded, standby, failed, stalled):

@@ -13,7 +13,7 @@ use crate::support::{Env, wait_until};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Failover {
-    /// `promote --lossless`
+    /// A lossless promotion.
     Planned,
     /// `promote`
     Unplanned,
@@ -281,10 +281,15 @@ impl Cluster {
         trace(format!("{kind:?} failover from node {} to {candidates:?}", self.primary));
         self.observe_archive_lag();
         let is_lossless = kind == Failover::Planned && !self.has_legacy_node();
-        let arguments: &[&str] = if is_lossless { &["promote", "--lossless"] } else { &["promote"] };
+        let arguments = move |node: &Node| match (is_lossless, node.program.has_safe_defaults) {
+            (true, false) => &["promote", "--lossless"][..],
+            (false, true) => &["promote", "--accept-loss"],
+            _ => &["promote"],
+        };
         let (began, nodes) = (Instant::now(), &self.nodes);
         let mut results: Vec<(usize, Report, Instant)> = thread::scope(|scope| {
-            let run = |&index: &usize| scope.spawn(move || (index, nodes[index].try_run(arguments), Instant::now()));
+            let promote = move |node: &Node| node.try_run(arguments(node));
+            let run = |&index: &usize| scope.spawn(move || (index, promote(&nodes[index]), Instant::now()));
             let threads: Vec<_> = candidates.iter().map(run).collect();
             threads.into_iter().map(|thread| thread.join().unwrap()).collect()
         });

@@ -59,6 +59,8 @@ pub struct Program {
     path: OsString,
     /// Release 0.3.0 has no history tree, `promote --lossless`, `/writez` or reports of stranded writes.
     pub is_legacy: bool,
+    /// Before 0.7.0, a promotion accepts a loss without a flag, and a standby always serves reads.
+    pub has_safe_defaults: bool,
 }
 
 impl Program {
@@ -66,7 +68,8 @@ impl Program {
         let path = std::path::absolute(path).unwrap().into_os_string();
         let help = unconfigured(&path).args(["promote", "--help"]).output().unwrap();
         assert!(help.status.success(), "{help:?}");
-        Self { path, is_legacy: !text(&help.stdout).contains("--lossless") }
+        let help = text(&help.stdout);
+        Self { path, is_legacy: !help.contains("--lossless"), has_safe_defaults: help.contains("--accept-loss") }
     }
 }
 
@@ -129,6 +132,8 @@ impl Node {
         command.env("OMBAK_ARCHIVE_S3_ENDPOINT", format!("http://{}", self.link.address));
         command.envs([("OMBAK_ARCHIVE_INTERVAL_MS", "250"), ("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "15s")]);
         command.env("OMBAK_ARCHIVE_BACKLOG_BYTES_MAX", BACKLOG_BYTES_MAX.to_string());
+        // The invariants compare the data of all servers.
+        command.envs(self.program.has_safe_defaults.then_some(("OMBAK_STANDBY_STALE_READS", "true")));
         program::capped(&command)
     }
 

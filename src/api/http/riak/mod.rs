@@ -27,6 +27,7 @@ use super::exchange::Exchange;
 use super::request::Head;
 use super::response::Response;
 use super::spelling::Spellings;
+use super::standby;
 use crate::engine::Engine;
 use crate::support::door::Door;
 use crate::support::receipt::Receipt;
@@ -72,6 +73,14 @@ impl Api for RiakApi {
             key: route.as_ref().and_then(Route::key),
             is_of_server: route.as_ref().is_some_and(Route::is_of_server),
         }
+    }
+
+    fn is_of_data(route: &Option<Route>) -> bool {
+        !matches!(route, None | Some(Route::Root | Route::Ping | Route::Stats))
+    }
+
+    fn turn_away(head: &Head) -> Option<Response> {
+        standby::refusal_for_basho_client(head)
     }
 
     async fn answer(

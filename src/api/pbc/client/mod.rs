@@ -9,6 +9,7 @@ mod operation;
 mod pipeline;
 mod protocol;
 mod search_catalog;
+mod standby;
 mod stream;
 #[cfg(test)]
 mod test_server;
@@ -86,6 +87,8 @@ pub struct Client {
     codec: FrameCodec,
     received: BytesMut,
     timeout: Option<Duration>,
+    /// Set until the first reply, if the client may read from a standby.
+    second_try: Option<Box<standby::SecondTry>>,
 }
 
 /// An error of the client.
@@ -113,7 +116,7 @@ pub enum ClientError {
         /// What the system said.
         cause: io::Error,
     },
-    /// The server closed the connection without a reply. It does so after some errors.
+    /// The server closed the connection without a reply. It does so after some errors, and while it is a standby.
     #[error("the server at {address} closed the connection instead of replying")]
     Closed {
         /// The address.
@@ -174,12 +177,12 @@ impl Client {
 
     /// Does the TLS handshake.
     async fn secured(self, tls: &TlsClient) -> Result<Self, ClientError> {
-        let Self { address, stream, codec, received, timeout } = self;
-        let Either::Left(stream) = stream else { return Ok(Self { address, stream, codec, received, timeout }) };
+        let Either::Left(stream) = self.stream else { return Ok(self) };
+        let address = self.address;
         let host = address.rsplit_once(':').map_or(&address[..], |(host, _)| host).trim_matches(['[', ']']);
         let shaking = tokio::time::timeout(CONNECT_TIMEOUT, tls.connect(host, stream, Protocols::UNNAMED));
         match shaking.await {
-            Ok(Ok(stream)) => Ok(Self { address, stream: Either::Right(stream), codec, received, timeout }),
+            Ok(Ok(stream)) => Ok(Self { address, stream: Either::Right(stream), ..self }),
             Ok(Err(cause)) => Err(ClientError::Tls { address, cause }),
             Err(elapsed) => Err(ClientError::Connect { address, cause: elapsed.into() }),
         }
@@ -204,6 +207,7 @@ impl Client {
                 codec: FrameCodec::new(FRAME_SIZE_BYTES_MAX),
                 received: BytesMut::new(),
                 timeout: None,
+                second_try: None,
             }),
             Err(cause) => Err(ClientError::Connection { address, cause }),
         }
@@ -287,6 +291,7 @@ impl Client {
 
     /// Does the same for requests that are encoded already.
     pub(crate) async fn send_frames(&mut self, bytes: &[u8]) -> Result<(), ClientError> {
+        self.second_try.iter_mut().for_each(|second| second.requests.extend_from_slice(bytes));
         for chunk in bytes.chunks(WRITE_CHUNK_BYTES) {
             let written = with_timeout(self.timeout, self.stream.write_all(chunk)).await;
             written.flatten().map_err(|cause| self.broken(cause))?;
@@ -304,10 +309,11 @@ impl Client {
         loop {
             let decoded = self.codec.decode(&mut self.received);
             if let Some(frame) = decoded.map_err(|error| self.frame_error(error))? {
+                self.second_try = None;
                 return Ok(frame);
             }
             let read = with_timeout(self.timeout, self.stream.read_buf(&mut self.received)).await.flatten();
-            if read.map_err(|cause| self.broken(cause))? == 0 {
+            if read.map_err(|cause| self.broken(cause))? == 0 && Box::pin(self.retry_on_standby()).await.is_none() {
                 return Err(ClientError::Closed { address: self.address.clone() });
             }
             self.check_protocol()?;

@@ -26,5 +26,9 @@ pub use self::reply::Reply;
 pub use self::request::Place;
 pub(crate) use self::request::{DecodedRequest, decode_login};
 
+/// A client that sets this id accepts the data of a standby or a former primary. Such a server responds with an error,
+/// and serves the connection from then on.
+pub(crate) const STALE_READER_ID: &[u8] = b"ombak-stale-reads";
+
 #[cfg(test)]
 mod tests;

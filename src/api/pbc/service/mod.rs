@@ -19,11 +19,13 @@ mod permission;
 mod raw_request;
 mod refusal;
 mod search;
+mod standby;
 mod state;
 mod stream;
 
 pub use self::answer::{Answer, frame_too_large, request_info, settled};
 pub(crate) use self::answer::{Response, frame_over_limit, stream_failure};
+pub(crate) use self::standby::Screened;
 pub use self::state::{ClientState, Service};
 pub use self::stream::Replies;
 pub use crate::api::riak::ServiceOptions;

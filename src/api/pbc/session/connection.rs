@@ -25,7 +25,8 @@ use crate::api::pbc::message::Reply;
 use crate::api::pbc::message::code::{Code, Direction};
 use crate::api::pbc::message::value::EncodedReply;
 use crate::api::pbc::service::{
-    ClientState, Replies, Response, Service, frame_over_limit, frame_too_large, request_info, settled, stream_failure,
+    ClientState, Replies, Response, Screened, Service, frame_over_limit, frame_too_large, request_info, settled,
+    stream_failure,
 };
 use crate::support::budget::Reservation;
 use crate::support::door::{Budget, Door, SMALL_BYTES_MAX, Share, Stream};
@@ -214,7 +215,12 @@ impl<S: Stream> Connection<S> {
                 Ok(Some(frame)) => {
                     self.frame_deadline = None;
                     let end = match self.state.login_deadline() {
-                        None => self.answer(frame).await?,
+                        None => match self.service.screen(&mut self.state, frame.code, &frame.payload) {
+                            None => self.answer(frame).await?,
+                            Some(Screened::Reply(reply)) => self.push(reply).map(|()| None)?,
+                            Some(Screened::LastReply(reply)) => self.push(reply).map(|()| Some(End::Refused))?,
+                            Some(Screened::Close) => Some(End::Refused),
+                        },
                         Some(deadline) => self.answer_stranger(frame, deadline).await?,
                     };
                     self.frame_memory = Reservation::default();

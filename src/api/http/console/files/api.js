@@ -75,6 +75,8 @@ export function queryOf(query) {
  */
 export async function request(path, { method = "GET", body, json = JSON.stringify(body), condition, signal, login = currentLogin } = {}) {
   const headers = new Headers(condition);
+  // A standby serves its data only on request.
+  headers.set("Cache-Control", "no-cache, max-stale");
   if (login) headers.set("Authorization", login);
   if (json !== undefined) headers.set("Content-Type", "application/json");
   /** @type {RequestInit} */
