@@ -199,7 +199,7 @@ export abstract class Bucket<T extends Item> {
     return new Write(this.place, "DELETE", key, {}, options);
   }
 
-  /** Deletes the object. With `context`, data that was written after that read stays. */
+  /** Deletes the object. With `context`, data that was written after that read stays, and fails a transaction. */
   async delete(key: string, options?: WriteOptions): Promise<void> {
     await this.send(this.prepareDelete(key, options));
   }

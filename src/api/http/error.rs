@@ -1,5 +1,6 @@
 //! The reasons for which the server refuses a request to any API.
 
+use bytes::Bytes;
 use hyper::StatusCode;
 use thiserror::Error;
 
@@ -31,4 +32,10 @@ impl HttpError {
             Self::Body(_) | Self::Checksum | Self::Utf16 => StatusCode::BAD_REQUEST,
         }
     }
+}
+
+/// Refuses a body that is too large for bucket properties or the options of an index.
+pub(super) fn within_settings_limit(body: Bytes) -> Result<Bytes, HttpError> {
+    const BYTES_MAX: usize = 2 * 1024 * 1024;
+    if body.len() > BYTES_MAX { Err(HttpError::BodyTooLarge { bytes_max: BYTES_MAX }) } else { Ok(body) }
 }

@@ -85,7 +85,10 @@ impl Property {
     pub(crate) fn nearest_name(name: &str) -> Option<String> {
         let defaults = BucketProps::of_default_type(1).properties();
         let known = defaults.iter().map(Self::name).chain(WITHOUT_DEFAULT).chain(KNOWN_OTHERS);
-        let scored = known.map(|known| (strsim::sorensen_dice(name, known), known));
+        // A much longer name cannot be similar, and would take long to compare.
+        let scored = known
+            .filter(|known| name.len() <= 5 * known.len())
+            .map(|known| (strsim::sorensen_dice(name, known), known));
         let (similarity, nearest) = scored.max_by(|a, b| a.0.total_cmp(&b.0))?;
         (similarity >= 0.4).then(|| nearest.to_owned())
     }

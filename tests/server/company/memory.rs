@@ -21,7 +21,7 @@ const CAP: &str = "ulimit -d 1048576";
 const LONG_TIMEOUTS: [(&str, &str); 2] =
     [("OMBAK_WRITE_TIMEOUT_MS", "3600000"), ("OMBAK_REQUEST_TIMEOUT_MS_DEFAULT", "3600000")];
 
-fn capped(dir: &Path) -> Server {
+pub(super) fn capped(dir: &Path) -> Server {
     capped_with(dir, &[])
 }
 

@@ -1,6 +1,8 @@
 //! Faults where features meet, one at a time. `tests/whole` looks for new ones.
 
 mod ages;
+#[cfg(target_os = "linux")]
+mod bodies;
 mod large_values;
 #[cfg(target_os = "linux")]
 mod memory;

@@ -17,7 +17,7 @@ const UPDATE: u8 = 82;
 const TOO_MUCH_METADATA: &str = "an object is limited to 250000 links, metadata and index entries";
 
 /// Bytes in nested fields. The outermost number comes first.
-fn at(numbers: &[u32], value: impl Into<Vec<u8>>) -> Vec<u8> {
+pub fn at(numbers: &[u32], value: impl Into<Vec<u8>>) -> Vec<u8> {
     numbers.iter().rev().fold(value.into(), |value, number| {
         let mut field = Vec::new();
         encode(*number, &value, &mut field);

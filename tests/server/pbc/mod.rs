@@ -8,7 +8,7 @@ mod framing;
 mod idle;
 mod jobs;
 mod leave;
-mod limits;
+pub mod limits;
 mod listings;
 mod map_layouts;
 mod near_limits;

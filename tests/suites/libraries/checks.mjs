@@ -205,7 +205,7 @@ const checks = {
     const page = await db.search("people", "zip_register:80571", { facets: ["zip_register"], consistent: true });
     equal(page.hits.map((hit) => [hit.key, hit.item.value.zip]), [["ann", "80571"]]);
     equal(page.facets, { zip_register: [["80571", 1]] });
-    await failure(ombak.NotApplied, () => db.search("people", "zip:1"), "did you mean 'zip_register'");
+    await failure(ombak.NotApplied, () => db.search("people", "zip:1"), "'zip' is not indexed");
     equal((await db.search("people", "zip:1", { solr: true })).warnings.length, 1);
     await failure(ombak.NotApplied, () => maps.configure({ expire_after: "1h" }));
     await maps.configure({ search_index: "_dont_index_" });

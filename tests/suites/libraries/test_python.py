@@ -206,6 +206,13 @@ def test_transactions(db):
         db.transaction(transfer)
     assert failed.value.entry == 1
     assert accounts.get_many(["ann", "bob", "frozen"], atomic=True) == [{"balance": 20}, {"balance": 30}, None]
+    ann = accounts.get("ann")
+    accounts.update("ann", {"name": "Ann"})
+    with pytest.raises(ombak.ConditionFailed):
+        db.transaction([accounts.prepare_delete("ann", context=ann), transfer[2]])
+    accounts.update("ann", {"credit": 0.1 + 0.2 - 0.3})
+    accounts.update("ann", {"credit": increment(2_000_000)})
+    accounts.update("ann", {"paid": True}, require=[field("credit").at_least(1), field("credit").at_most(1e300)])
 
 
 def test_batches_and_listings_have_any_size_and_any_keys(db):
@@ -236,7 +243,7 @@ def test_deadlines_and_search(db):
     page = db.search("people", "zip_register:80571", facets=["zip_register"], consistent=True)
     assert [(hit.key, hit.item["zip"]) for hit in page.hits] == [("ann", "80571")]
     assert page.facets == {"zip_register": [("80571", 1)]}
-    with pytest.raises(ombak.OmbakError, match="did you mean 'zip_register'"):
+    with pytest.raises(ombak.OmbakError, match="'zip' is not indexed"):
         db.search("people", "zip:1")
     assert db.search("people", "zip:1", solr=True).warnings
     with pytest.raises(ombak.NotApplied):

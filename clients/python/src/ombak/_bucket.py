@@ -209,7 +209,7 @@ class Bucket(Generic[D, T]):
 
     def prepare_delete(self, key: str, *, context: Context = None, require: Require = (),
                        idempotency_key: str | None = None) -> Write[Any]:
-        """Deletes the object. With `context`, data that was written after that read stays."""
+        """Deletes the object. With `context`, data that was written after that read stays, and fails a transaction."""
         return Write(self._place, "DELETE", key, {}, context, require, idempotency_key)
 
     delete = sending(prepare_delete)

@@ -12,6 +12,7 @@ use super::feed_turns::FeedTurns;
 use super::parameters::Parameters;
 use crate::api::http::bom::without_bom;
 use crate::api::http::completion::Completion;
+use crate::api::http::error::within_settings_limit;
 use crate::api::http::exchange::Exchange;
 use crate::api::http::problem::{Code, Problem};
 use crate::api::http::response::{self, JSON, Response};
@@ -79,7 +80,7 @@ impl Call<'_, '_> {
 
     /// Parses the body of a request that changes settings. Returns `None` if the body is empty.
     pub(super) async fn settings(&mut self) -> Result<Option<Term>, Problem> {
-        let body = without_bom(self.exchange.body::<Problem>().await?)?;
+        let body = within_settings_limit(without_bom(self.exchange.body::<Problem>().await?)?)?;
         if body.is_empty() {
             return Ok(None);
         }

@@ -5,7 +5,7 @@ use hyper::{Method, StatusCode};
 use serde_json::Value;
 
 use crate::api::http::bom::without_bom;
-use crate::api::http::error::HttpError;
+use crate::api::http::error::within_settings_limit;
 use crate::api::http::response::{self, JSON, Response};
 use crate::api::http::riak::ask::Ask;
 use crate::api::http::riak::condition::Found;
@@ -20,9 +20,6 @@ use crate::engine::EngineError;
 use crate::support::erlang::Term;
 use crate::support::erlang::print::binary;
 use crate::support::sorting::DynSort;
-
-/// The largest text with properties, in bytes.
-const BODY_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// The properties of a bucket. With the old form of the URL, they cannot be reset.
 pub(super) struct Props<const CAN_RESET: bool> {
@@ -132,10 +129,7 @@ async fn read_change(ask: &mut Ask<'_>, what: &str) -> Result<Vec<(String, Term)
     if ask.head.method != Method::PUT {
         return Ok(Vec::new());
     }
-    let body = without_bom(ask.body_to_check().await?)?;
-    if body.len() > BODY_BYTES_MAX {
-        return Err(HttpError::BodyTooLarge { bytes_max: BODY_BYTES_MAX }.into());
-    }
+    let body = within_settings_limit(without_bom(ask.body_to_check().await?)?)?;
     let text = String::from_utf8_lossy(&body);
     parse_props(&text).map_err(|_| {
         let form = "{\"props\":{...bucket properties...}}";
