@@ -263,6 +263,12 @@ impl CausalContext {
         bytes.len().saturating_sub(HEAD_BYTES + CHECKSUM_BYTES) / ENTRY_BYTES
     }
 
+    /// Whether these bytes claim to be a context of the object. Such a context can be empty, if its read saw only writes
+    /// that are still arriving from another datacenter.
+    pub(crate) fn is_of(bytes: &[u8], object: ObjectIdentity) -> bool {
+        bytes.strip_prefix(&[MAGIC, VERSION]).is_some_and(|rest| rest.starts_with(&object.0.to_be_bytes()))
+    }
+
     /// Decodes a context that [`encode`](Self::encode) wrote. The result is empty when there are no bytes, or when they
     /// are the context of another object. Most writers send none, so `object` is called only when there is one.
     ///

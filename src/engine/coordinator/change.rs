@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
-use crate::domain::context::CausalContext;
+use crate::domain::context::{CausalContext, ObjectIdentity};
 use crate::domain::datatype::condition::Conditions;
 use crate::domain::delta::Delta;
 use crate::domain::dot::Dot;
@@ -184,9 +184,10 @@ impl<'a> Write<'a> {
         Ok(())
     }
 
-    /// Whether the client has sent a context that covers nothing of this object, and wants to be told.
+    /// Whether the client has sent a context that no read of this object has returned, and wants to be told.
     pub(in crate::engine) fn has_foreign_context(&self) -> bool {
-        self.guarantees.refuses_mistakes && self.context.as_ref().is_some_and(CausalContext::is_empty)
+        let is_foreign = |bytes: &Bytes| !CausalContext::is_of(bytes, ObjectIdentity::of(self.name));
+        self.guarantees.refuses_mistakes && self.sent_context.as_ref().is_some_and(is_foreign)
     }
 
     pub(super) fn has_riak_context(&self) -> bool {

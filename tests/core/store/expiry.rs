@@ -95,7 +95,8 @@ impl World {
     }
 
     async fn cassandra(mut expiry: ExpiryOptions) -> Self {
-        let (cluster, clock) = (Cluster::new(Network::Calm, 0), TestClock::new(Instant::now(), Duration::ZERO));
+        let clock = TestClock::new(Instant::now(), Duration::from_secs(1_800_000_000));
+        let cluster = Cluster::new(Network::Calm, 0);
         sleep(AGE_MAX * 10).await;
         let open = async |server: usize| {
             let options = CassandraOptions::new((server as u128 + 1) << 32);

@@ -182,7 +182,8 @@ impl Cluster {
 
     /// What the first replica has of the only object.
     pub fn object(&self) -> Data {
-        let partition = self.partitions(Table::Objects).into_iter().find(|found| !is_progress(found)).unwrap();
+        let is_object = |found: &Partition| !is_progress(found) && found.key[0] != Part::Blob("any".into());
+        let partition = self.partitions(Table::Objects).into_iter().find(is_object).unwrap();
         self.state().replicas[0][&partition].clone()
     }
 
