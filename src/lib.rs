@@ -1,7 +1,6 @@
 //! Ombak is a CRDT server that existing Riak clients connect to unchanged.
 //!
-//! To run one in the tests of your program, use [`server::TestServer`]. The public items of earlier releases keep
-//! working. Most newer features are not exposed, apart from their configuration keys
+//! To run one in the tests of your program, use [`server::TestServer`]. Other items can change in any release
 //! (`docs/operating/upgrading.md#rust-api`).
 //!
 //! The source folders are listed from the top layer down. A folder imports only the folders listed below it.

@@ -32,14 +32,13 @@ pub(crate) fn parse(value: &[u8]) -> Result<Option<Duration>, InvalidDeadline> {
     }
 }
 
-/// Whether a deadline is so old that its writer has probably not meant it.
-pub(crate) fn is_ancient(deadline: Duration) -> bool {
-    deadline.as_secs() < *UNIX_SECONDS.start()
-}
-
 /// Refuses a new deadline that is probably an unset time, because it would delete the object at once.
 pub(crate) fn check_new(deadline: Option<Duration>) -> Result<(), InvalidDeadline> {
-    if deadline.is_some_and(is_ancient) { Err(InvalidDeadline::Unset) } else { Ok(()) }
+    if deadline.is_some_and(|time| time.as_secs() < *UNIX_SECONDS.start()) {
+        Err(InvalidDeadline::Unset)
+    } else {
+        Ok(())
+    }
 }
 
 /// Parses seconds with an optional fraction. Of too many seconds, the result shows only that they are too many.

@@ -317,6 +317,10 @@ fn print(reply: ControlReply) -> Result<Outcome, CliError> {
 }
 
 fn standby(args: &BackupArgs) -> Result<StandbyRequest, CliError> {
+    if args.to.contains('@') {
+        let reason = "the address must not contain a login: use --user and --password-file".to_owned();
+        return Err(CliError::Argument { argument: "--to", reason });
+    }
     let login = args.security.login()?.map(|it| StandbyLogin { user: it.user, password: it.password.to_string() });
     let (to, compare_all, files) = (args.to.clone(), args.compare_all, args.security.tls_files());
     let tls = files.is_some();

@@ -56,9 +56,10 @@ impl ObjectName {
     /// Refuses the context of another object. Over Protocol Buffers, a removal with it would succeed without an effect.
     pub(super) fn check_context(&self, argument: &'static str, context: Option<&Bytes>) -> Result<(), CliError> {
         let bucket = BucketName { bucket_type: self.bucket_type.clone(), bucket: self.bucket.clone() };
-        let object = || ObjectIdentity::of(&key::ObjectName { bucket, key: self.key.clone() });
-        match context.filter(|bytes| !bytes.is_empty()).map(|bytes| CausalContext::decode(bytes, object)) {
-            Some(Ok(context)) if context.is_empty() => {
+        let object = ObjectIdentity::of(&key::ObjectName { bucket, key: self.key.clone() });
+        match context.filter(|bytes| !bytes.is_empty()) {
+            // The server judges the bytes that do not decode here, such as a context from Riak.
+            Some(bytes) if CausalContext::decode(bytes, || object).is_ok() && !CausalContext::is_of(bytes, object) => {
                 Err(CliError::Argument { argument, reason: "the context is not from a read of this object".to_owned() })
             }
             _ => Ok(()),

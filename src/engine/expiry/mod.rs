@@ -16,14 +16,13 @@ use crate::domain::dot::Time;
 use crate::domain::expiry::{self, Expiry};
 use crate::domain::expiry_rules::Rule;
 use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::object;
 use crate::domain::props::BucketProps;
 use crate::domain::search::IndexRecord;
 use crate::domain::selection::LiveCells;
-use crate::domain::{deadline, object, printable};
 use crate::store::{Demand, ObjectState, Seen};
 use crate::support::receipt::{Cause, Receipt, StoreError};
 use crate::support::telemetry::health::Notice;
-use crate::support::telemetry::refused;
 use crate::support::wall_clock;
 
 /// The outcome of an attempt to remove an expired object.
@@ -213,13 +212,5 @@ impl Inner {
             self.objects_expired.fetch_add(1, Ordering::Relaxed);
         }
         Ok(removal)
-    }
-}
-
-/// Warns about a deadline that a client has probably not meant.
-#[inline]
-pub(super) fn note_deadline(bucket: &BucketName, deadline: Option<Duration>) {
-    if deadline.is_some_and(deadline::is_ancient) {
-        refused::ancient_deadline(&printable::line([&bucket.bucket_type[..], b"/", &bucket.bucket].concat()));
     }
 }

@@ -43,20 +43,6 @@ pub(crate) fn map_op(peer: Option<SocketAddr>, reason: &dyn Display) {
     }
 }
 
-/// Logs a deadline that is valid, but probably an unset time.
-pub(crate) fn ancient_deadline(bucket: &str) {
-    static LIMIT: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);
-    let bucket = shortened(bucket);
-    if let Some(suppressed) = LIMIT.admit_subject(bucket) {
-        tracing::warn!(
-            target: "ombak::telemetry::refused",
-            bucket, suppressed,
-            "a write has a deadline before September 2001, so its object expires at once: the client may have sent an \
-             unset time"
-        );
-    }
-}
-
 /// Logs a failed login.
 pub(crate) fn login(address: IpAddr, user: &str, reason: &dyn Display) {
     static LIMIT: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);

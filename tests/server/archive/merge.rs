@@ -209,6 +209,20 @@ fn fork_with_a_missing_type() -> Fork {
 }
 
 #[test]
+fn a_merge_brings_the_map_op_layouts_that_a_bucket_has_seen() {
+    let fork = Fork::after(&[], |_| {});
+    let call = |server: &Server, map_op: &str| {
+        let request = format!("type: 'maps' bucket: 'b' key: 'k' op {{ map_op {{ {map_op} }} }}");
+        server.printed(&["pbc", "call", "--preview", "DtUpdateReq", &request])
+    };
+    call(&fork.loser, "updates { field { name: 'n' type: COUNTER } counter_op { increment: 1 } }");
+    fork.resolve();
+    succeeded(fork.merge(&[]));
+    call(&fork.winner, "adds { name: 'n' type: COUNTER }");
+    assert_eq!(value(&fork.winner, "k"), json!({ "n_counter": 1 }));
+}
+
+#[test]
 fn a_transaction_waits_for_its_bucket_type_and_later_writes_do_not_overtake_it() {
     for is_retried in [false, true] {
         let mut fork = fork_with_a_missing_type();

@@ -67,14 +67,14 @@ fn a_type_update_reaches_buckets_with_an_index_or_feed_and_names_the_others() {
     set(server, "maps/fed", json!({ "changes_retention_ms": HOUR_MS }));
     set(server, "maps/pinned", json!({ "search_index": "i", "w": "quorum" }));
     attach(server, "maps/own", "i");
-    set(server, "maps/own", json!({ "r": 1 }));
+    set(server, "maps/own", json!({ "r": 1, "expire_after_ms": 0 }));
     let feed = Client::of(server).get("/v1/types/maps/buckets/fed/changes");
-    expect_in(update_maps(server, json!({ "changes_retention_ms": 2 * HOUR_MS })), ": maps/fed, maps/own. ");
+    expect_in(update_maps(server, json!({ "changes_retention_ms": 2 * HOUR_MS })), ": maps/fed. ");
     expect_in(update_maps(server, json!({ "w": 1 })), ": maps/own, maps/pinned. ");
     expect_in(update_maps(server, json!({ "n_val": 5 })), ": maps/indexed, maps/own, maps/pinned. ");
     assert_eq!(update_maps(server, json!({ "r": 1 })), "");
     let resumed = format!("fed/changes?since={}", feed["next"].as_str().unwrap());
-    assert_eq!([&resumed, "indexed/changes", "own/changes"].map(|path| status(server, path)), [200, 200, 409]);
+    assert_eq!([&resumed, "indexed/changes", "own/changes"].map(|path| status(server, path)), [200; 3]);
 
     let buckets = ["own", "indexed", "fed", "pinned"];
     buckets.iter().for_each(|name| write(server, &format!("maps/{name}"), "k", "v"));
