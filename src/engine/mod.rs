@@ -19,6 +19,7 @@ mod idempotency;
 mod import;
 mod indexes;
 mod inspect;
+mod known_marks;
 mod large;
 mod listing;
 mod load;
@@ -56,8 +57,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::Duration;
 
 use self::clock::HybridClock;
+use self::known_marks::KnownMarks;
 use self::large::LargeRequests;
-use self::marks::KnownMarks;
 use self::object_locks::ObjectLocks;
 use self::reaper::Reaper;
 use self::removers::Removers;

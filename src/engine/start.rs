@@ -5,8 +5,8 @@ use std::sync::atomic::AtomicU64;
 
 use super::clock::HybridClock;
 use super::expiry::expirer;
+use super::known_marks::KnownMarks;
 use super::large::LargeRequests;
-use super::marks::KnownMarks;
 use super::object_locks::ObjectLocks;
 use super::reaper::Reaper;
 use super::removers::Removers;

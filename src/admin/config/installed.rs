@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 
 use figment::value::Value;
 
-use super::Settings;
 use super::error::{ConfigError, Origin};
 use super::keys::Config;
 use super::layers::{self, FILE_VARIABLE, Layer, LayerSource, Sources};
@@ -80,11 +79,10 @@ fn with_service_dir(mut layer: Layer, sources: &Sources) -> Layer {
 }
 
 /// Refuses to fill the data directory of the service as another user, because the service could not open the files.
-pub(crate) fn check_service_user(settings: &Settings) -> Result<(), String> {
-    if !matches!(settings.origin("data_dir"), Origin::File(path) if is_installed_file(&path)) {
+pub(super) fn check_service_user(dir: &Path, origin: Origin) -> Result<(), String> {
+    if !matches!(origin, Origin::File(path) if is_installed_file(&path)) {
         return Ok(());
     }
-    let dir = &settings.config.data_dir;
     match dir.ancestors().find_map(|dir| dir.metadata().ok()).map(|found| found.uid()) {
         Some(owner) if owner != 0 && owner != rustix::process::geteuid().as_raw() => Err(format!(
             "{INSTALLED_FILE} selects the data directory {}, which belongs to the user {owner}: run the command with \

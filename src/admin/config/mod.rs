@@ -33,7 +33,6 @@ pub(crate) use self::archive::{ArchiveUrl, parse_history};
 pub(crate) use self::bucket_types::{Declaration, declarations, with_durations_in_ms};
 pub use self::error::{ConfigError, Origin};
 pub(crate) use self::group::parse_partitions;
-pub(crate) use self::installed::check_service_user;
 pub use self::keys::{Config, ExtraConfig, key_docs};
 pub use self::layers::{ENV_PREFIX, FILE_NAME_DEFAULT, Flags, Sources};
 pub(crate) use self::riak::{check_companions, convert_riak_conf};
@@ -137,6 +136,11 @@ impl Settings {
         archive::check(&config, &extra).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
         group::check(&config, &extra).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
         Ok(Self { effective: Effective { config, origins }, extra, has_file })
+    }
+
+    /// Refuses to fill the data directory of the installed service as another user.
+    pub(crate) fn check_service_user(&self) -> Result<(), String> {
+        installed::check_service_user(&self.config.data_dir, self.origin("data_dir"))
     }
 
     /// Every key with its meaning, in the order in which they are shown.

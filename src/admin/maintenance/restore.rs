@@ -10,7 +10,7 @@ use clap::{ArgGroup, Args};
 use super::directory::{check_owner, failed};
 use super::terminal;
 use crate::admin::cli::{CliError, Outcome};
-use crate::admin::config::{Config, Settings, StoreKind, check_service_user, parse_history, parse_partitions};
+use crate::admin::config::{Config, Settings, StoreKind, parse_history, parse_partitions};
 use crate::admin::server::archive::storage;
 use crate::admin::server::restore::{MapChoice, Purpose, Restore, Restored, ahead_of_clock, block_bytes_max};
 use crate::backup::archive::{Choice, Moment, Plan};
@@ -49,7 +49,7 @@ impl RestoreArgs {
         let (config, how) = (&settings.config, "--without-atomix-maps leaves them out");
         let maps = MapChoice { is_left_out: self.without_atomix_maps, how, only: self.kept_partitions(config)? };
         if config.store == StoreKind::Embedded && !self.verify {
-            check_service_user(settings).map_err(failed)?;
+            settings.check_service_user().map_err(failed)?;
             check_owner(&config.data_dir)?;
         }
         let (restored, outcome) = match (&self.from, &self.from_archive) {

@@ -15,7 +15,7 @@ use super::group::etcd_options;
 use super::guard::{GuardFiles, named};
 use super::options::engine_options;
 use super::sockets::Sockets;
-use crate::admin::config::{ArchiveUrl, Config, Settings, StoreKind, check_service_user};
+use crate::admin::config::{ArchiveUrl, Config, Settings, StoreKind};
 use crate::admin::control::ControlServer;
 use crate::domain::printable;
 use crate::domain::props::PropsError;
@@ -38,7 +38,7 @@ impl Preflight {
     pub(super) async fn run(effective: &Settings) -> Result<Self, ServerError> {
         let config = &effective.config;
         let data_dir = &config.data_dir;
-        for check in [check_riak_files, check_service_user, check_mounts] {
+        for check in [check_riak_files, Settings::check_service_user, check_mounts] {
             check(effective).map_err(ServerError::Installation)?;
         }
         // The store's lock would tell this too. But the other server often has the same addresses, which fail earlier.
