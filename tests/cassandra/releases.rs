@@ -7,7 +7,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use ombak::store::cassandra::session::{ClusterOptions, connect};
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
 use self::deployment::{Deployment, ShiftedClock};
@@ -16,7 +16,8 @@ use crate::dumps::succeeded;
 use crate::released::{
     self, RELEASES, RELEASES_SINCE_0_3_0, RELEASES_SINCE_0_4_0, RELEASES_SINCE_0_5_0, Target, start, unzipped,
 };
-use crate::support::{Env, cluster_env, text};
+use crate::support::{Env, Server, cluster_env, stop, text, wait_until};
+use crate::v1::Client;
 
 /// Creates the tables of a release, and writes its rows and tombstones with their timestamps. If the keyspace
 /// exists, it keeps its replication.
@@ -188,4 +189,51 @@ fn released_datacenters_catch_up_from_their_journals() {
             deployment.play(server, side);
         }
     }
+}
+
+/// A server whose clock differs from the nodes' clocks does not start, so here the node's clock is wrong too.
+#[test]
+fn a_start_with_all_clocks_ahead_removes_no_live_data() {
+    const SESSION: &str = "/v1/types/maps/buckets/sessions/keys/k";
+    let (Some(mut clock), dir) = (ShiftedClock::new(), tempfile::tempdir().unwrap()) else { return };
+    let shift = std::fs::File::create(dir.path().join("shift")).unwrap();
+    clock.env.push(("CLOCK_SHIFT_FILE".into(), dir.path().join("shift").display().to_string()));
+    let node = ShiftedCluster::start(&clock, &["datacenter1"]);
+    let start = |name: &str| {
+        let mut command = crate::support::serve(&dir.path().join(name));
+        for (variable, _) in cluster_env() {
+            command.env_remove(variable);
+        }
+        command.envs(clock.env.clone()).envs([
+            ("OMBAK_STORE", "cassandra"),
+            ("OMBAK_CASSANDRA_CONTACT_POINTS", &node.addresses[0]),
+            ("OMBAK_CASSANDRA_DATACENTER", "datacenter1"),
+            ("OMBAK_CASSANDRA_REPLICATION", "'datacenter1': 1"),
+            ("OMBAK_CASSANDRA_KEYSPACE", "wrong_clock"),
+            ("OMBAK_GRPC_LISTEN", "off"),
+        ]);
+        let mut server = Server::try_spawn(command, &dir.path().join(name), &dir.path().join("log")).unwrap();
+        server.warnings();
+        server
+    };
+    let update = json!({ "update": { "n_counter": 1 } });
+    let server = start("first");
+    server.printed(&["props", "set", "maps/sessions", r#"{"props": {"expire_after_ms": "30d"}}"#]);
+    Client::of(&server).write("POST", SESSION, update.clone());
+    stop(server);
+
+    shift.set_len(365 * 86_400).unwrap();
+    // The new directory has no saved time at first, so its server relies on the leases.
+    for _ in 0..2 {
+        let mut server = start("new");
+        assert_eq!(Client::of(&server).refused("POST", SESSION, &update), "503 unavailable");
+        server.warnings();
+        stop(server);
+    }
+
+    shift.set_len(0).unwrap();
+    let mut server = start("first");
+    wait_until("the map can be read", || Client::of(&server).text("GET", SESSION, "").0 != 503);
+    assert_eq!(Client::of(&server).get(SESSION)["value"]["n_counter"], 1);
+    server.warnings();
 }

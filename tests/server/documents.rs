@@ -265,6 +265,11 @@ pub fn recovery_of_0_4_0() -> impl Iterator<Item = &'static Block> {
     page.unwrap().blocks.iter().filter(|block| block.text.contains("stranded.jsonl"))
 }
 
+/// The planned failovers of earlier runbooks. `archive/runbooks.rs` runs them.
+pub fn lossless_promotions() -> impl Iterator<Item = &'static Block> {
+    retired_examples().map(|(_, block)| block).filter(|block| block.text.ends_with("ombak promote --lossless\n"))
+}
+
 /// The raw TCP example of each README. `pbc/published_layout.rs` runs them.
 pub fn raw_tcp_examples() -> impl Iterator<Item = &'static Block> {
     PAGES.iter().flat_map(|page| &page.blocks).filter(|block| block.text.starts_with("python3 examples/raw-tcp/"))
@@ -274,7 +279,10 @@ pub fn raw_tcp_examples() -> impl Iterator<Item = &'static Block> {
 #[test]
 fn no_released_example_loses_its_test() {
     for (page, block) in retired_examples().filter(|(page, block)| page.needs_another_test(block)) {
-        let is_run = recovery_of_0_4_0().chain(raw_tcp_examples()).any(|tested| tested.text == block.text);
+        let is_run = recovery_of_0_4_0()
+            .chain(raw_tcp_examples())
+            .chain(lossless_promotions())
+            .any(|tested| tested.text == block.text);
         assert!(is_run || page.differs_deliberately(block), "{}: nobody runs\n{}", page.name().display(), block.text);
     }
 }

@@ -6,6 +6,7 @@ use std::process::Output;
 
 use crate::support::text;
 
+#[derive(Clone)]
 pub struct Block {
     pub language: String,
     pub text: String,

@@ -169,7 +169,7 @@ impl From<NoMemory> for StoreError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::support::receipt::DeadlineMistake::{Duration, Milliseconds, Other};
+    use crate::support::receipt::DeadlineMistake::{Duration, Milliseconds, Other, Unset};
     use crate::support::receipt::QuorumName::{Dw, Pr, Pw, R, W};
 
     #[test]

@@ -7,7 +7,7 @@ use std::path::Path;
 use super::s3::Fault;
 use super::{Site, lose_volume, status, wait_for_status, writez};
 use crate::archives::{State, history_of, make, now, stop, wait_until_followed, wait_until_shipped};
-use crate::documents::{BACKUP_RUNBOOK, FAILOVER_RUNBOOK, path};
+use crate::documents::{BACKUP_RUNBOOK, FAILOVER_RUNBOOK, lossless_promotions, path};
 use crate::examples::{Block, blocks, expect_output};
 use crate::support::{Server, text, unconfigured, wait_until};
 
@@ -225,4 +225,20 @@ fn the_failover_runbook_keeps_every_write() {
     wait_until_healthy(&[&moved, &first], 60);
     assert_eq!(visits(&first), ["alice=12", "bob=5"]);
     book.expect_end();
+}
+
+#[test]
+fn the_planned_failovers_of_released_runbooks_still_work() {
+    let scripts: BTreeMap<_, _> = lossless_promotions().map(|block| (&block.text, block)).collect();
+    assert!(!scripts.is_empty());
+    for block in scripts.into_values() {
+        let mut book = Runbook { remaining: [block.clone()].into(), ..Runbook::open(FAILOVER_RUNBOOK) };
+        let mut first = book.site.primary("first", &[]);
+        make(&first, 0..10);
+        let second = book.site.archiving_standby("second");
+        wait_until_healthy(&[&second], 10);
+        book.run("second", "--lossless");
+        assert_eq!(writez([&first, &second]), [503, 200]);
+        first.expect_warning("a standby was promoted");
+    }
 }

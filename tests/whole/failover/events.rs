@@ -296,17 +296,18 @@ pub fn start_without_archive(cluster: &mut Cluster, random: &mut Rng) {
     cluster.wait_until_archived();
 }
 
-/// Starts a server with other data, but without `standby_of_archive`, and then ends that second database.
+/// Starts a new standby without `standby_of_archive`, and then ends that second database.
 pub fn forget_standby_key(cluster: &mut Cluster, _: &mut Rng) {
     if !is_undisturbed(cluster) {
         return;
     }
     trace("start a second database");
     let mut second = cluster.spare_node();
-    // An empty store would be refused.
-    second.start(&[]);
-    second.run(&["put", "second", "k", "v"]);
-    second.end(End::Stop);
+    // An empty store is refused unless it first starts while its archive is missing.
+    let mount_point = second.data_dir.with_extension("mount");
+    std::os::unix::fs::symlink("unmounted", &mount_point).unwrap();
+    second.start(&[("OMBAK_ARCHIVE_URL", &format!("file://{}/archive", mount_point.display()))]);
+    second.end(End::Kill);
     second.start(&[("OMBAK_ARCHIVE_URL", &cluster.archive.url)]);
     assert!(!passes_writez(&second), "a second database passes /writez");
     let primary = cluster.primary();

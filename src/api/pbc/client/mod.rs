@@ -88,7 +88,16 @@ pub struct Client {
     received: BytesMut,
     timeout: Option<Duration>,
     /// Set until the first reply, if the client may read from a standby.
-    second_try: Option<Box<standby::SecondTry>>,
+    second_try: Option<Box<SecondTry>>,
+}
+
+/// What a client needs to repeat its first requests on a standby.
+#[derive(Debug)]
+struct SecondTry {
+    entry: Entry,
+    on_standby: fn(),
+    /// The frames that were sent so far.
+    requests: Vec<u8>,
 }
 
 /// An error of the client.

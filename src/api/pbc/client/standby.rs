@@ -1,17 +1,8 @@
 //! Reads from a standby or a former primary, which closes a connection unless its client accepts stale data.
 
-use super::{Client, ClientError, Entry, Request, with_timeout};
+use super::{Client, ClientError, Entry, Request, SecondTry, with_timeout};
 use crate::api::pbc::message::STALE_READER_ID;
 use crate::api::pbc::message::generated::RpbSetClientIdReq;
-
-/// What a client needs to repeat its first requests.
-#[derive(Debug)]
-pub(super) struct SecondTry {
-    entry: Entry,
-    on_standby: fn(),
-    /// The frames that were sent so far.
-    pub(super) requests: Vec<u8>,
-}
 
 impl ClientError {
     /// Whether the server has said that it is a standby or a former primary.
