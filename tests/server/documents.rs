@@ -24,7 +24,7 @@ use crate::releases::released::{RELEASES_SINCE_0_4_0, unpack};
 use crate::support::{Server, ombak, text, unconfigured};
 
 /// Released examples that deliberately no longer work as shown. Each entry has a part of the example, and the sentence
-/// in `docs/operating/upgrading.md` that describes the difference.
+/// in the changelog that describes the difference.
 const DELIBERATE_DIFFERENCES: &[(&str, &str)] =
     &[("check_crl = on", "`ombak config convert` exits with status 3 if a setting needs manual conversion")];
 
@@ -250,11 +250,11 @@ fn configuration_files_are_accepted() {
 }
 
 #[test]
-fn the_upgrade_guide_describes_every_deliberate_difference() {
-    let guide = fs::read_to_string("docs/operating/upgrading.md").unwrap();
-    let guide = guide.split_whitespace().collect::<Vec<_>>().join(" ");
+fn the_changelog_describes_every_deliberate_difference() {
+    let changelog = fs::read_to_string("CHANGELOG.md").unwrap();
+    let changelog = changelog.split_whitespace().collect::<Vec<_>>().join(" ");
     for (part, sentence) in DELIBERATE_DIFFERENCES {
-        assert!(!sentence.is_empty() && guide.contains(sentence), "the upgrade guide lacks `{sentence}`");
+        assert!(!sentence.is_empty() && changelog.contains(sentence), "the changelog lacks `{sentence}`");
         assert!(retired_examples().any(|(_, block)| block.text.contains(part)), "no retired example has `{part}`");
     }
 }
