@@ -195,6 +195,7 @@ case $1 in
     rust-example) tests/suites/clients/examples.sh rust ;;
     java-client) tests/suites/clients/java.sh ;;
     python-deadlines) tests/suites/clients/deadlines.sh ;;
+    standby-clients) tests/suites/clients/standby.sh ;;
     python-client) tests/suites/clients/python.sh ;;
     # The test of a search as the input of a job has a phase in JavaScript.
     python-suite) OMBAK_MAPREDUCE_JAVASCRIPT=true client_suite python_suite.sh ;;
@@ -204,13 +205,14 @@ case $1 in
     # The step `cassandra-servers` includes these tests.
     cassandra-contract) cargo_test --test cassandra -- contract:: two_servers:: ;;
     cassandra-servers)
-        cargo_test --test cassandra -- --skip releases::a_released_standby --skip releases::released_datacenters
+        cargo_test --test cassandra -- --skip releases::a_released_standby --skip releases::released_datacenters \
+            --skip releases::a_start_with_all
         cargo_test --test server -- migration::any_store::passes::{a_pass_replaces,large_objects} ;;
     # tests/long.sh has the large values and the copies too.
     cassandra-whole)
-        OMBAK_WHOLE_ACTIVITIES=small-objects,sets,queues,expiry,deadlines,removals,transfers,http,v1,listings,index-queries,parts,watches,monitors,top,properties,consistent,batches,retries,changes,search,administration,backup,stop \
+        OMBAK_WHOLE_ACTIVITIES=small-objects,sets,queues,expiry,deadlines,removals,transfers,http,v1,listings,index-queries,parts,watches,monitors,top,properties,consistent,layouts,batches,retries,changes,search,administration,backup,stop \
             whole 25 promises ;;
-    # Two of these tests start their own nodes, with shifted clocks.
+    # Three of these tests start their own nodes, with shifted clocks.
     cassandra-releases) cargo_test --test cassandra releases:: ;;
     cassandra-eventsource) tests/suites/console/run.sh eventsource ;;
     cassandra-login) tests/cassandra/login.sh ;;
