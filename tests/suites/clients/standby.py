@@ -23,7 +23,7 @@ def store_and_fetch(key):
 
 
 def check(stage):
-    ThreadPool(8).map(store_and_fetch, ["%s-%d" % (stage, n) for n in range(200)])
+    ThreadPool(8).map(store_and_fetch, [stage + str(n) for n in range(200)])
 
 
 check("before")
