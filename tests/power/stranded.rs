@@ -62,7 +62,8 @@ fn counter(server: &Server, connection: u64) -> u64 {
 fn merge_after_failure(site: &Site, root: &Path, history: &str, expected: &Expected) {
     keep_identity(root);
     keep_identity(&site.dir);
-    let mut former = Server::start_on(&data(root), &[ENV, &site.env()].concat());
+    let mut former =
+        Server::start_on(&data(root), &[ENV, &site.env(), &[("OMBAK_STANDBY_STALE_READS", "true")]].concat());
     former.warnings();
     let shown = check(&mut former.connect(), &expected.connections);
     wait_until_shipped(&former);
