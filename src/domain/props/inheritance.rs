@@ -29,8 +29,31 @@ fn is_independent(property: &Property) -> bool {
     is_extension(property) || property.name() == SEARCH_INDEX
 }
 
+/// The entry among a bucket's own properties that says that an earlier release may have copied this one from the type.
+/// The user may also have set it, so it follows the type only where that keeps objects longer.
+fn possibly_copied(name: &str) -> String {
+    format!("copied:{name}")
+}
+
+/// Whether the type's value of an expiry property is certain to keep objects longer than the bucket's.
+fn keeps_longer(name: &str, of_type: &BucketProps, of_bucket: &BucketProps) -> bool {
+    if name == EXPIRE_AT_FIELD {
+        return of_type.deadline_field().is_none();
+    }
+    let is_longer = |ttl| of_bucket.expire_after().is_some_and(|own| !own.is_zero() && ttl > own);
+    of_type.expire_after().is_some_and(|ttl| ttl.is_zero() || is_longer(ttl))
+}
+
 impl Inherits {
     pub(crate) const ALL: Self = Self::AllExcept(BTreeSet::new());
+
+    /// For a bucket that has copied Riak's properties from its type.
+    pub(crate) fn copy_of(of_type: &BucketProps) -> Self {
+        let properties = of_type.properties();
+        Self::AllExcept(
+            properties.iter().filter(|it| !is_independent(it)).map(|it| it.name().to_owned()).collect_tree(),
+        )
+    }
 
     /// For a bucket that was last changed by 0.3.0 or earlier.
     pub(crate) fn of_legacy_bucket(props: &BucketProps) -> Self {
@@ -50,18 +73,25 @@ impl Inherits {
         if self.has_search_index() { Self::SearchIndex } else { Self::Nothing }
     }
 
-    /// The names of the properties that the bucket does not inherit. In a copy, an extension counts as inherited if it
-    /// has the type's value.
+    /// The names of the properties that the bucket does not inherit.
     pub(crate) fn own(&self, of_bucket: &BucketProps, of_type: &BucketProps) -> BTreeSet<String> {
         if let Self::AllExcept(own) = self {
             return own.clone();
         }
-        let (of_bucket, of_type) = (of_bucket.properties(), of_type.properties());
-        let is_inherited = |property: &Property| match property.name() {
-            SEARCH_INDEX => self.has_search_index(),
-            _ => is_extension(property) && of_bucket.contains(property) && of_type.contains(property),
-        };
-        of_bucket.iter().chain(&of_type).filter(|it| !is_inherited(it)).map(|it| it.name().to_owned()).collect_tree()
+        let names = [of_bucket, of_type].into_iter().flat_map(BucketProps::properties).map(|it| it.name().to_owned());
+        let mut own: BTreeSet<_> = names.collect_tree();
+        let is_equal = |name: &str| of_bucket.others.get(name) == of_type.others.get(name);
+        for name in [EXPIRE_AFTER_MS, EXPIRE_AT_FIELD] {
+            own.insert(name.to_owned());
+            own.extend(is_equal(name).then(|| possibly_copied(name)));
+        }
+        if is_equal(CHANGES_RETENTION_MS) {
+            own.remove(CHANGES_RETENTION_MS);
+        }
+        if self.has_search_index() {
+            own.remove(SEARCH_INDEX);
+        }
+        own
     }
 
     /// What a bucket inherits after `change` has turned its properties from `old` into `new`. Setting one of Riak's
@@ -75,8 +105,10 @@ impl Inherits {
         let (mut own, old) = (self.own(old, of_type), old.properties());
         // Some clients change one property by reading all properties and writing them back.
         let is_write_back = given.iter().filter(|it| old.contains(it)).count() > old.len() / 2;
-        let set = given.iter().filter(|it| !(is_write_back && is_extension(it) && old.contains(it)));
-        own.extend(set.map(|it| it.name().to_owned()));
+        for set in given.iter().filter(|it| !(is_write_back && is_extension(it) && old.contains(it))) {
+            own.remove(&possibly_copied(set.name()));
+            own.insert(set.name().to_owned());
+        }
         if !given.iter().any(is_independent) || given.iter().any(|it| !is_independent(it) && !old.contains(it)) {
             own.extend(old.iter().filter(|it| !is_independent(it)).map(|it| it.name().to_owned()));
         }
@@ -94,7 +126,11 @@ impl Inherits {
             Self::Nothing => {}
             Self::SearchIndex => props.search_index.clone_from(&of_type.search_index),
             Self::AllExcept(own) => {
-                of_type.properties().into_iter().filter(|it| !own.contains(it.name())).for_each(|it| props.set(it));
+                let follows = |name: &str| {
+                    !own.contains(name)
+                        || (own.contains(&possibly_copied(name)) && keeps_longer(name, of_type, of_bucket))
+                };
+                of_type.properties().into_iter().filter(|it| follows(it.name())).for_each(|it| props.set(it));
             }
         }
         props

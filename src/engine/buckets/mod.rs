@@ -370,20 +370,20 @@ impl Buckets {
     /// # Errors
     /// When the change is refused, or cannot be written.
     pub async fn set_props(&self, bucket: BucketName, change: PropsChange) -> Result<(), EngineError> {
-        self.set_props_if(bucket, change, Inherits::ALL, |old, new| self.check_index(Some(old), new)).await
+        self.set_props_if(bucket, change, |_| Inherits::ALL, |old, new| self.check_index(Some(old), new)).await
     }
 
     /// Does the same for an import, whose bucket may name a search index that is missing here. The bucket stops
     /// inheriting Riak's properties from its type, as it did in Riak.
     pub(crate) async fn copy_props(&self, bucket: BucketName, change: PropsChange) -> Result<(), EngineError> {
-        self.set_props_if(bucket, change, Inherits::SearchIndex, |_, _| Ok(())).await
+        self.set_props_if(bucket, change, Inherits::copy_of, |_, _| Ok(())).await
     }
 
     async fn set_props_if(
         &self,
         bucket: BucketName,
         change: PropsChange,
-        initially: Inherits,
+        initially: fn(&BucketProps) -> Inherits,
         check: impl Fn(&BucketProps, &BucketProps) -> Result<(), PropsError> + Sync,
     ) -> Result<(), EngineError> {
         if bucket.bucket.len() > self.name_size_bytes_max {
@@ -395,7 +395,8 @@ impl Buckets {
             check(&current, &props)?;
             let of_type = self.type_props(&bucket.bucket_type).ok_or(EngineError::NoSuchType)?;
             let known = self.shared.known();
-            let inherits = known.buckets.get(&bucket).map_or(&initially, |entry| &entry.inherits);
+            let inherits =
+                known.buckets.get(&bucket).map_or_else(|| initially(&of_type), |entry| entry.inherits.clone());
             let inherits = inherits.after(&change, (&current, &props), &of_type);
             Ok(Some(Change::Bucket(bucket.clone(), Some(BucketEntry { props: props.into(), inherits }))))
         })
@@ -656,15 +657,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_copy_from_an_earlier_release_keeps_its_values_and_follows_the_type_where_they_were_equal() {
+    async fn a_copy_from_an_earlier_release_follows_an_equal_ttl_of_its_type_only_to_a_longer_one() {
         let ttl = |ms: &str| change(&[Property::Other("expire_after_ms".into(), ms.into())]);
-        for (others, before, after) in [
-            (r#""expire_after_ms":"5000""#, Some(5000), Some(0)),
-            (r#""expire_after_ms":"7000""#, Some(7000), Some(7000)),
-            ("", None, None),
+        for (of_type, before, updated, after) in [
+            ("5000", Some(5000), "0", Some(0)),
+            ("5000", Some(5000), "6000", Some(6000)),
+            ("5000", Some(5000), "1000", Some(5000)),
+            ("0", Some(0), "1000", Some(0)),
+            ("5000", Some(7000), "0", Some(7000)),
+            ("5000", None, "0", None),
         ] {
+            let others = before.map(|ms| format!(r#""expire_after_ms":"{ms}""#)).unwrap_or_default();
             let (store, buckets) = buckets().await;
-            buckets.create_type("t".into(), ttl("5000")).await.unwrap();
+            buckets.create_type("t".into(), ttl(of_type)).await.unwrap();
             buckets.activate_type("t".into()).await.unwrap();
             let (name, props) =
                 (BucketName::new(Some("t".into()), "x".into()), format!(r#"{{"r":1,"others":{{{others}}}}}"#));
@@ -677,7 +682,7 @@ mod tests {
             buckets.update_inherited_props(None).await.unwrap();
             assert_eq!(buckets.props(&name).unwrap().expire_after(), before.map(Duration::from_millis));
             buckets.update_type("t".into(), change(&[Property::NVal(5)])).await.unwrap();
-            buckets.update_type("t".into(), ttl("0")).await.unwrap();
+            buckets.update_type("t".into(), ttl(updated)).await.unwrap();
             let props = load(store).await.unwrap().props(&name).unwrap();
             assert_eq!((props.expire_after(), props.r, props.n_val), (after.map(Duration::from_millis), 1, 3));
         }

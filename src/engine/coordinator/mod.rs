@@ -60,7 +60,8 @@ pub(super) struct Coordinator<'a> {
 }
 
 impl<'a> Coordinator<'a> {
-    /// Runs a write, unless the sink for its result could not take that result. The rarely used steps are boxed, because their futures are large.
+    /// Runs a write, unless its result would not fit into the sink. The rarely used steps are boxed, because their
+    /// futures are large.
     pub(super) async fn run(
         &mut self,
         write: &mut Write<'a>,

@@ -73,11 +73,11 @@ causes! {
     /// A client has not asked for a standby's old data.
     StaleStandby => Unavailable, Known,
         "this server is a standby, and takes no writes until `ombak promote`. Its data may be out of date, so it \
-        serves reads only with standby_stale_reads = true";
+        serves reads only with standby_stale_reads = true, or over HTTP with `Cache-Control: max-stale`";
     /// The same for a former primary.
     StaleFormerPrimary => Unavailable, Known,
         "this server takes no writes, because its standby was promoted. Its data is out of date, so it serves reads \
-        only with standby_stale_reads = true";
+        only with standby_stale_reads = true, or over HTTP with `Cache-Control: max-stale`";
     /// The idempotency key of a write was used for another one.
     KeyReused => KeyReused, None, "this idempotency key was used for another request to this object";
     /// An earlier attempt with the same idempotency key got a final refusal, whose details were not stored.
@@ -94,7 +94,8 @@ causes! {
     /// The writes of a transaction together exceed the limits of one update.
     LargeTransaction { elements_max: usize } => OverLimit, None,
         "nothing was written, because the transaction is too large: all its writes together are limited to "
-        elements_max " members, fields and metadata entries (update_elements_max), and by update_names_bytes_max";
+        elements_max " members, fields and metadata entries (update_elements_max), and their names are limited by \
+        update_names_bytes_max";
     /// A transaction would change too much stored data.
     ManyRows { bytes_max: usize } => OverLimit, None,
         "nothing was written, because the transaction would add, change or remove more than " bytes_max

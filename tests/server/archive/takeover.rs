@@ -8,13 +8,14 @@ use crate::archives::*;
 use crate::dumps::{expect_refusal, succeeded};
 use crate::support::{Server, text};
 
-/// Starts the replacement, which has `kept` of the old history's four writes. The last two must be reported.
+/// Starts the replacement, which has `kept` of the old history's four writes. The last two must be reported, and
+/// so must the layout mark that the first update of a map writes.
 #[track_caller]
 fn expect_stranded_writes(site: &Site, old: &str, kept: u64) {
     let server = site.primary("primary", &[]);
-    wait_for_status(&server, &format!("up to 2 writes are stranded in history {old}"));
+    wait_for_status(&server, &format!("up to 3 writes are stranded in history {old}"));
     let history = site.histories().remove(0);
-    assert_eq!(history["stranded_writes"], 2);
+    assert_eq!(history["stranded_writes"], 3);
     let since = history["stranded_since"].as_str().unwrap();
     assert!(succeeded(site.archive(&["status"])).contains(&format!("the stranded writes begin at {since}")));
     assert_eq!(site.restored(&["--history", old, "--at", since]), State::after(3));
@@ -72,7 +73,7 @@ fn writes_that_an_outdated_copy_lacks_are_reported_as_stranded() {
 
 #[test]
 fn a_restore_of_an_earlier_history_discards_later_writes_only_with_a_time() {
-    for (option, stranded) in [("--history", 2), ("--at", 0)] {
+    for (option, stranded) in [("--history", 3), ("--at", 0)] {
         let site = Site::in_directory();
         let primary = site.primary("old", &[]);
         make(&primary, 0..2);

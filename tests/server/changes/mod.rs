@@ -105,9 +105,9 @@ fn a_copy_a_failover_and_a_repair_each_begin_another_history() {
     let dir = tempfile::tempdir().unwrap();
     let checkpoint = dir.path().join("checkpoint");
     let (url, interval) = (format!("file://{}/archive", dir.path().display()), ("OMBAK_ARCHIVE_INTERVAL_MS", "100"));
-    let mut primary = Server::start_with(&[("OMBAK_ARCHIVE_URL", &url), interval]);
-    let mut standby =
-        Server::start_with(&[("OMBAK_STANDBY_OF_ARCHIVE", &url), interval, ("OMBAK_STANDBY_STALE_READS", "true")]);
+    let stale_reads = ("OMBAK_STANDBY_STALE_READS", "true");
+    let mut primary = Server::start_with(&[("OMBAK_ARCHIVE_URL", &url), interval, stale_reads]);
+    let mut standby = Server::start_with(&[("OMBAK_STANDBY_OF_ARCHIVE", &url), interval, stale_reads]);
     retain(&primary, "maps/b", HOUR);
     wait_until_followed(&primary, &standby);
     let (token, mut mirror) = (now(&primary), Mirror { token: Some(now(&standby)), ..Mirror::default() });
