@@ -102,7 +102,10 @@ fn expect_invalid(client: &mut Client, method: &str, bucket_type: &str, query: &
     for is_atomic in [false, true] {
         let batch = json!({ "atomic": is_atomic, "writes": [body] }).to_string();
         let (_, result) = client.text("POST", &format!("/v1/types/{bucket_type}/buckets/b/write{query}"), &batch);
-        assert!(result.contains(r#""code":"invalid""#), "{batch}: {result}");
+        // Cassandra refuses every transaction.
+        let is_unsupported = is_atomic && std::env::var("OMBAK_STORE").is_ok_and(|store| store == "cassandra");
+        let code = if is_unsupported { "conflict" } else { "invalid" };
+        assert!(result.contains(&format!(r#""code":"{code}""#)), "{batch}: {result}");
     }
 }
 
