@@ -134,6 +134,8 @@ impl Node {
         command.env("OMBAK_ARCHIVE_BACKLOG_BYTES_MAX", BACKLOG_BYTES_MAX.to_string());
         // The invariants compare the data of all servers.
         command.envs(self.program.has_safe_defaults.then_some(("OMBAK_STANDBY_STALE_READS", "true")));
+        // The reference model removes fields without a context.
+        command.env("OMBAK_MAP_OP_LAYOUT", "released");
         program::capped(&command)
     }
 
