@@ -42,16 +42,26 @@ impl GuardFiles {
         let metrics_token = named(&config.metrics_token_file)
             .map(|path| MetricsToken::new(path.clone()).map_err(|cause| ServerError::MetricsToken { path, cause }))
             .transpose()?;
-        let commands = if may_have_users(config) { None } else { try_security_file(config, None).await?.0 };
+        let commands = match may_have_users(config) {
+            true => None,
+            false => run_security_file(config, &empty_draft(config).await?, None).await?.0,
+        };
         Ok(Self { tls, hangup, metrics_token, commands })
     }
 
     /// Does the same, but tries `security_file` whenever it exists. Returns the warnings.
-    pub(super) async fn check(config: &Config) -> Result<Vec<String>, ServerError> {
+    pub(super) async fn check(settings: &Settings) -> Result<Vec<String>, ServerError> {
+        let config = &settings.config;
         let Self { tls, commands, .. } = Self::read(config).await?;
         let mut warnings = Vec::from_iter(expiry_warning(tls.as_ref()));
+        let draft = empty_draft(config).await?;
         if commands.is_some() || config.security_file.exists() {
-            warnings.extend(try_security_file(config, commands).await?.1);
+            warnings.extend(run_security_file(config, &draft, commands).await?.1);
+        }
+        // A restore from the archive may bring users too.
+        let starts_without_users = !may_have_users(config) && settings.extra.archive_url.is_empty();
+        if starts_without_users && !settings.extra.allow_anonymous && !draft.is_enabled() {
+            return Err(ServerError::Anonymous);
         }
         Ok(warnings)
     }
@@ -62,12 +72,9 @@ fn expiry_warning(tls: Option<&TlsServer>) -> Option<String> {
     has_expired.then(|| "the certificate in tls_certificate_file has expired, so clients will reject it".to_owned())
 }
 
-async fn try_security_file(
-    config: &Config,
-    commands: Option<String>,
-) -> Result<(Option<String>, Vec<String>), ServerError> {
-    let empty = load_security(config, Arc::new(MemoryStore::new(ActorId(0)))).await?;
-    run_security_file(config, &empty.draft(), commands).await
+/// Security without users, whose changes are not stored.
+async fn empty_draft(config: &Config) -> Result<Security, ServerError> {
+    Ok(load_security(config, Arc::new(MemoryStore::new(ActorId(0)))).await?.draft())
 }
 
 /// The protection that all front ends share.

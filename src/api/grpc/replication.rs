@@ -205,8 +205,11 @@ enum Checked {
     Split(BTreeMap<Partition, Entries>),
 }
 
+/// The message that tells a primary that it has been replaced.
+pub(super) const STALE_TERM: &str = "stale term";
+
 fn stale_term() -> Status {
-    Status::failed_precondition("stale term")
+    Status::failed_precondition(STALE_TERM)
 }
 
 fn header_of(kept: bool) -> BackupResponse {

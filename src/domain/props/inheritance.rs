@@ -121,18 +121,22 @@ impl Inherits {
 
     /// The bucket's properties, with the inherited ones taken from `of_type`.
     pub(crate) fn apply(&self, of_bucket: &BucketProps, of_type: &BucketProps) -> BucketProps {
-        let mut props = of_bucket.clone();
         match self {
-            Self::Nothing => {}
-            Self::SearchIndex => props.search_index.clone_from(&of_type.search_index),
+            Self::Nothing => of_bucket.clone(),
+            Self::SearchIndex => BucketProps { search_index: of_type.search_index.clone(), ..of_bucket.clone() },
             Self::AllExcept(own) => {
-                let follows = |name: &str| {
+                let follows = |property: &Property| {
+                    let name = property.name();
                     !own.contains(name)
                         || (own.contains(&possibly_copied(name)) && keeps_longer(name, of_type, of_bucket))
                 };
-                of_type.properties().into_iter().filter(|it| follows(it.name())).for_each(|it| props.set(it));
+                let inherited = of_type.properties().into_iter().filter(follows);
+                let kept = of_bucket.properties().into_iter().filter(|it| !follows(it));
+                // The default has no optional property, so one that its source lacks stays unset.
+                let mut props = BucketProps::default();
+                inherited.chain(kept).for_each(|it| props.set(it));
+                props
             }
         }
-        props
     }
 }

@@ -689,6 +689,20 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_bucket_loses_the_inherited_properties_that_its_type_loses() {
+        let store: Arc<dyn Store> = Arc::new(MemoryStore::new(ActorId(1)));
+        let mut defaults = BucketProps { search_index: Some("i".into()), ..BucketProps::of_default_type(3) };
+        defaults.others.insert("expire_after_ms".into(), "5000".into());
+        let name = BucketName::new(None, "x".into());
+        let buckets = Buckets::load(store.clone(), 3, defaults, 1000).await.unwrap();
+        buckets.set_props(name.clone(), change(&[Property::BasicQuorum(true)])).await.unwrap();
+        let buckets = load(store).await.unwrap();
+        buckets.update_inherited_props(None).await.unwrap();
+        let props = buckets.props(&name).unwrap();
+        assert_eq!((props.expire_after(), props.index_name(), props.basic_quorum), (None, None, true));
+    }
+
+    #[tokio::test]
     async fn an_interrupted_type_update_is_completed_but_one_by_an_earlier_release_is_not() {
         for (marker, expected_ms) in [(r#","updates_buckets":true"#, Some(5)), ("", None)] {
             for is_startup in [true, false] {

@@ -138,8 +138,13 @@ async fn a_standby_that_was_written_to_refuses() {
     put(&mut here, "foo", "2", 0).await.unwrap();
     let output = primary.ombak(&["map", "backup", "--to", &to, "--once"]);
     let errors = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(errors, "ombak: the standby refused replication: stale term (FailedPrecondition)\n");
+    assert!(errors.contains("(stale term), because it has taken over") && errors.contains("--replace"), "{errors}");
     assert_eq!(get(&mut there, "foo").await.unwrap().unwrap().0, b"taken over");
+    standby.printed(&["map", "backup", "--to", &primary.grpc.unwrap().to_string(), "--once"]);
+    assert_eq!(get(&mut here, "foo").await.unwrap().unwrap().0, b"taken over");
+    put(&mut here, "foo", "3", 0).await.unwrap();
+    primary.printed(&["map", "backup", "--to", &to, "--once", "--replace"]);
+    assert_eq!(get(&mut there, "foo").await.unwrap().unwrap().0, b"3");
 
     let itself = primary.grpc.unwrap().to_string();
     let output = primary.ombak(&["map", "backup", "--to", &itself, "--once"]);

@@ -9,7 +9,7 @@ use tonic::Code;
 
 use super::until_closed;
 use crate::grpc_client::{self, Stream, entry, request};
-use crate::support::{Connection, Env, Server, error_frame, http_get, serve, text};
+use crate::support::{Connection, Env, Server, error_frame, http_get, ombak, serve, text};
 
 const GET: &[u8] = b"\x0a\x01b\x12\x01k";
 const PUT: &[u8] = b"\x0a\x01b\x12\x01k\x22\x03\x0a\x01v";
@@ -168,6 +168,22 @@ fn the_image_needs_security_or_its_variable() {
     assert_eq!(server.connect().call(9, GET).0, 0);
     drop(server);
     assert_eq!(start(&[]).unwrap().printed(&["security", "status"]), "Enabled\n");
+}
+
+#[test]
+fn a_check_of_the_configuration_refuses_anonymous_access_as_a_first_start_would() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("commands");
+    for (commands, is_refused) in [("add-user ann\n", true), ("add-user ann\nenable\n", false)] {
+        fs::write(&file, commands).unwrap();
+        let mut check = ombak();
+        check.args(["config", "check"]).env("OMBAK_DATA_DIR", dir.path().join("data"));
+        let output = check.env("OMBAK_ALLOW_ANONYMOUS", "false").env("OMBAK_SECURITY_FILE", &file).output().unwrap();
+        assert_eq!(
+            (!output.status.success(), text(&output.stderr).contains("security is off")),
+            (is_refused, is_refused)
+        );
+    }
 }
 
 #[test]

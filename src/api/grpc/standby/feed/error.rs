@@ -3,6 +3,7 @@
 use thiserror::Error;
 use tonic::{Code, Status};
 
+use crate::api::grpc::replication::STALE_TERM;
 use crate::engine::atomix::MapError;
 
 /// An error that ends a feed, because another attempt would not help.
@@ -28,6 +29,12 @@ pub enum FeedError {
         /// Its answer.
         status: Box<Status>,
     },
+    /// A client has written to the standby.
+    #[error(
+        "the standby refused replication (stale term), because it has taken over from this server. To keep its \
+         changes, run `ombak map backup --to PRIMARY --once` on the standby. To discard them, add --replace"
+    )]
+    TakenOver,
     /// The local maps cannot be read.
     #[error(transparent)]
     Map(#[from] MapError),
@@ -75,6 +82,7 @@ impl From<MapError> for Lost {
 impl From<Status> for Lost {
     fn from(status: Status) -> Self {
         match status.code() {
+            Code::FailedPrecondition if status.message() == STALE_TERM => Self::ForGood(FeedError::TakenOver),
             Code::FailedPrecondition
             | Code::InvalidArgument
             | Code::NotFound
