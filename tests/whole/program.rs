@@ -111,7 +111,7 @@ pub fn finish(child: Child, arguments: &[&str]) -> Outcome<Vec<u8>> {
         return Ok(output.stdout);
     }
     let [complaint, printed] = [&output.stderr, &output.stdout].map(|bytes| String::from_utf8_lossy(bytes));
-    let told = format!("ombak {}: {}: {complaint:.1000}{printed:.300}", arguments.join(" "), output.status);
+    let told = format!("ombak {}: {}: {complaint:.1000}{printed:.1000}", arguments.join(" "), output.status);
     assert!(output.status.signal().is_none() && output.status.code() != Some(101), "{told}");
     Err(Failure::new(told))
 }
