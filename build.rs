@@ -10,17 +10,6 @@ use protox::prost_reflect::prost_types::{DescriptorProto, FieldDescriptorProto, 
 
 const RIAK: [&str; 5] = ["riak.proto", "riak_kv.proto", "riak_dt.proto", "riak_search.proto", "riak_yokozuna.proto"];
 
-/// Messages that gained fields after their Rust types were released, with the number of the last released field.
-/// Programs build those types with struct literals, so the types cannot grow.
-const LAST_RELEASED_FIELDS: [(&str, i32); 2] = [("RpbBucketProps", 29), ("DtUpdateReq", 14)];
-
-/// Those messages and the messages that contain them. Each also gets a private type with all fields.
-const EXTENDED: [&str; 5] =
-    ["DtUpdateReq", "RpbBucketProps", "RpbGetBucketResp", "RpbSetBucketReq", "RpbSetBucketTypeReq"];
-
-/// Messages that have only a private type. They must come last in their files, because comments are matched by position.
-const PRIVATE: [&str; 1] = ["DtCondition"];
-
 const GRPC: [&str; 5] = [
     "atomix/pb/map/map.proto",
     "atomix/partition/partition.proto",
@@ -38,8 +27,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut without_comments = descriptors.clone();
     without_comments.file.iter_mut().for_each(|file| file.source_code_info = None);
     std::fs::write(out_dir.join("riak_descriptors.bin"), without_comments.encode_to_vec())?;
-    generate_extended(descriptors.clone())?;
-    generate_released(descriptors)?;
+    prost_build::Config::new()
+        // Fields of bytes are slices of the received frame, so that values are not copied.
+        .bytes(["."])
+        // This message has two layouts, so it is declared by hand.
+        .extern_path(".MapOp", "crate::api::pbc::message::map_op::MapOp")
+        .compile_fds(descriptors)?;
 
     prost_build::Config::new().bytes(["."]).compile_fds(protox::compile(["ombak/dump.proto"], ["proto"])?)?;
 
@@ -54,34 +47,6 @@ fn main() -> Result<(), Box<dyn Error>> {
         .include_file("grpc.rs")
         .compile_fds(descriptors)?;
     Ok(())
-}
-
-/// Generates the public types of Riak's messages.
-fn generate_released(mut descriptors: FileDescriptorSet) -> std::io::Result<()> {
-    for file in &mut descriptors.file {
-        file.message_type.retain(|message| !PRIVATE.contains(&message.name()));
-    }
-    for message in descriptors.file.iter_mut().flat_map(|file| &mut file.message_type) {
-        if let Some((_, last)) = LAST_RELEASED_FIELDS.iter().find(|(name, _)| *name == message.name()) {
-            message.field.retain(|field| field.number() <= *last);
-        }
-    }
-    prost_build::Config::new()
-        // Fields of bytes are slices of the received frame, so that values are not copied.
-        .bytes(["."])
-        // This message has two layouts, so it is declared by hand.
-        .extern_path(".MapOp", "crate::api::pbc::message::map_op::MapOp")
-        .compile_fds(descriptors)
-}
-
-/// Generates the [`EXTENDED`] types. They refer to the public types for all other messages.
-fn generate_extended(descriptors: FileDescriptorSet) -> std::io::Result<()> {
-    let mut config = prost_build::Config::new();
-    let names = descriptors.file.iter().flat_map(|file| &file.message_type).map(DescriptorProto::name);
-    for name in names.filter(|name| !EXTENDED.contains(name) && !PRIVATE.contains(name)) {
-        config.extern_path(format!(".{name}"), format!("super::{name}"));
-    }
-    config.bytes(["."]).default_package_filename("extended").compile_fds(descriptors)
 }
 
 /// The value of `SCHEMA` in `src/api/pbc/message/generated.rs`.

@@ -109,13 +109,13 @@ case $1 in
     # The same tests with larger inputs and more random rounds, and the stress tests.
     full-size)
         export OMBAK_TEST_FULL_SIZE=1
-        TEST_RUNNER=.ci/unprivileged.sh cargo_test --lib --test core --test power --test server -- \
+        TEST_RUNNER=.ci/unprivileged.sh cargo_test --lib --test power --test server -- \
             --include-ignored --skip privileged_ --test-threads 3 ;;
     unit-tests) cargo_test --lib --test house ;;
     # The step `cargo-test` plays the first seeds, and tests/long.sh plays many more.
     histories)
-        OMBAK_SEEDS=150..5000 cargo_test --test core cassandra_sim::nothing_acknowledged
-        OMBAK_SEEDS=4..120 cargo_test --test core cassandra_sim::datacenters::random_histories
+        OMBAK_SEEDS=150..5000 cargo_test --lib cassandra_sim::nothing_acknowledged
+        OMBAK_SEEDS=4..120 cargo_test --lib cassandra_sim::datacenters::random_histories
         OMBAK_SEEDS=0..10000 cargo_test --lib archive::simulation::one_promotion_wins
         OMBAK_SEEDS=0..2000 cargo_test --lib group::simulation::nothing_acknowledged ;;
     # tests/long.sh runs it for two hours.

@@ -9,9 +9,9 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 use std::{fs, iter, thread};
 
-use ombak::message::generated::map_field::MapFieldType;
-use ombak::message::generated::{RpbIndexReq, RpbPair};
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::map_field::MapFieldType;
+use ombak::internals::message::generated::{RpbIndexReq, RpbPair};
+use ombak::internals::message::{Reply, Request};
 
 use requests::{change_numbers, delete, fetch, field, in_counter, in_map, in_set, map, put, update};
 

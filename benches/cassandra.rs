@@ -19,16 +19,16 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use ombak::domain::dot::Time;
-use ombak::engine::{Engine, EngineOptions};
-use ombak::message::{Reply, Request};
-use ombak::service::{Answer as ServiceAnswer, ClientState, Service};
-use ombak::store::cassandra::database::{
+use ombak::internals::domain::dot::Time;
+use ombak::internals::engine::{Engine, EngineOptions};
+use ombak::internals::message::{Reply, Request};
+use ombak::internals::service::{Answer as ServiceAnswer, ClientState, Service};
+use ombak::internals::store::cassandra::database::{
     Answer, Bookmark, Change, ClockReading, Consistency, Database, Mutation, Page, Part, Partition, Query, Slot, Table,
 };
-use ombak::store::cassandra::session::{CassandraSession, connect};
-use ombak::store::cassandra::statements::{Statement, Value};
-use ombak::store::cassandra::{CassandraOptions, CassandraStore, SystemClock, setup};
+use ombak::internals::store::cassandra::session::{CassandraSession, connect};
+use ombak::internals::store::cassandra::statements::{Statement, Value};
+use ombak::internals::store::cassandra::{CassandraOptions, CassandraStore, SystemClock, setup};
 use scylla::client::session::Session;
 use scylla::response::PagingState;
 use scylla::statement::batch::{Batch, BatchType};

@@ -9,8 +9,8 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ombak::message::generated::{RpbIndexReq, RpbPair};
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::{RpbIndexReq, RpbPair};
+use ombak::internals::message::{Reply, Request};
 
 use requests::{counter, delete, fetch, get, in_counter, in_flag, in_register, in_set, map, put, set, update};
 use support::Server;

@@ -11,13 +11,13 @@ use std::path::Path as DirPath;
 use std::time::Instant;
 
 use bytes::Bytes;
-use ombak::domain::cell::{FieldKind, Path};
-use ombak::domain::datatype::value::ValueBuilder;
-use ombak::domain::datatype::{DataType, Operation};
-use ombak::domain::key::ObjectName;
-use ombak::message::Reply;
-use ombak::receipt::Receipt;
-use ombak::store::embedded::{Durability, EmbeddedOptions};
+use ombak::internals::domain::cell::{FieldKind, Path};
+use ombak::internals::domain::datatype::value::ValueBuilder;
+use ombak::internals::domain::datatype::{DataType, Operation};
+use ombak::internals::domain::key::ObjectName;
+use ombak::internals::message::Reply;
+use ombak::internals::receipt::Receipt;
+use ombak::internals::store::embedded::{Durability, EmbeddedOptions};
 
 use requests::{fetch, set, update};
 use support::{Connection, Server, frame};

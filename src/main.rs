@@ -14,5 +14,5 @@ fn main() -> std::process::ExitCode {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     process::standalone::prepare();
     // The process also needs memory for requests, and the allocator cannot use every byte.
-    ombak::program::run(|store_memory_bytes| memory::keep_freed(store_memory_bytes / 4 * 5))
+    ombak::internals::program::run(|store_memory_bytes| memory::keep_freed(store_memory_bytes / 4 * 5))
 }

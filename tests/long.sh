@@ -131,8 +131,8 @@ cassandra() {
         tests/support/cargo_test.sh --release --test cassandra -- --nocapture disasters::
 }
 histories() {
-    OMBAK_SEEDS=${OMBAK_SEEDS:-0..20000} run core cassandra_sim::nothing_acknowledged &&
-        OMBAK_SEEDS=${OMBAK_SEEDS:-0..10000} run core cassandra_sim::datacenters::random_histories
+    OMBAK_SEEDS=${OMBAK_SEEDS:-0..20000} tests/support/cargo_test.sh --release --lib -- --nocapture cassandra_sim::nothing_acknowledged &&
+        OMBAK_SEEDS=${OMBAK_SEEDS:-0..10000} tests/support/cargo_test.sh --release --lib -- --nocapture cassandra_sim::datacenters::random_histories
 }
 limits() {
     OMBAK_TEST_FULL_SIZE=1 tests/cassandra/with.sh \

@@ -2,8 +2,8 @@
 //!
 //! `riak` contains the rules that Riak's two protocols share, and `json` the JSON forms of values and operations.
 
-pub mod grpc;
-pub mod http;
+pub(crate) mod grpc;
+pub(crate) mod http;
 pub(crate) mod json;
 pub(crate) mod pbc;
-pub mod riak;
+pub(crate) mod riak;

@@ -7,7 +7,7 @@ const FIVE_DIGITS: u64 = 62_u64.pow(5);
 
 /// Writes a number in base 62, without leading zeros. The number comes in bytes, the most significant first. Zero gives
 /// the empty text.
-pub fn encode<const BYTES: usize>(number: [u8; BYTES]) -> String {
+pub(crate) fn encode<const BYTES: usize>(number: [u8; BYTES]) -> String {
     // A length cannot be computed from `BYTES`, so only the first quarter is used.
     let mut words = [0_u32; BYTES];
     let words = &mut words[..BYTES.div_ceil(4)];

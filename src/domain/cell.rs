@@ -9,9 +9,6 @@ use super::dot::{Dot, Time};
 use super::hll::Registers;
 use super::object_size;
 
-#[doc(hidden)]
-pub use super::old_names::cell::*;
-
 /// The kind of a map's field. Riak returns fields of one name in this order (`riak-behaviour.md#values`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum FieldKind {

@@ -53,11 +53,11 @@ impl Floor {
 
 /// Floors, with one context for each place.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Floors(BTreeMap<FloorTarget, CausalContext>);
+pub(crate) struct Floors(BTreeMap<FloorTarget, CausalContext>);
 
 impl Floors {
     /// Raises the floor at a place by a context. An empty context removes nothing, so it leaves no floor.
-    pub fn raise(&mut self, target: FloorTarget, context: &CausalContext) {
+    pub(crate) fn raise(&mut self, target: FloorTarget, context: &CausalContext) {
         if context.is_empty() {
             return;
         }
@@ -71,7 +71,7 @@ impl Floors {
 
     /// Whether a floor removes a cell with this key and dot. The cost depends on the depth of the key and not on the
     /// number of floors, because a request may remove very many members.
-    pub fn cover(&self, key: &CellKey, dot: Dot) -> bool {
+    pub(crate) fn cover(&self, key: &CellKey, dot: Dot) -> bool {
         if self.is_empty() {
             return false;
         }
@@ -84,18 +84,18 @@ impl Floors {
     }
 
     /// Whether there is no floor.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// All floors, by place.
-    pub fn iter(&self) -> impl Iterator<Item = (&FloorTarget, &CausalContext)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&FloorTarget, &CausalContext)> {
         self.0.iter()
     }
 
     /// All floors as a list, by place.
     #[inline]
-    pub fn into_list(self) -> Vec<Floor> {
+    pub(crate) fn into_list(self) -> Vec<Floor> {
         if self.is_empty() {
             return Vec::new();
         }

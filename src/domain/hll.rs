@@ -16,7 +16,7 @@ use sha1::{Digest, Sha1};
 use crate::support::sorting::DynSort;
 
 /// The possible precisions. There is a table for each.
-pub const PRECISIONS: RangeInclusive<u8> = 4..=16;
+pub(crate) const PRECISIONS: RangeInclusive<u8> = 4..=16;
 
 /// How registers are encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,18 +9,15 @@ use thiserror::Error;
 
 use super::latin_1;
 
-#[doc(hidden)]
-pub use super::old_names::index::*;
-
 /// The longest integer in an index, in decimal digits. Riak has no such limit. Here there is one, because a
 /// continuation holds integers in binary, and the time to convert them grows with the square of their length.
-pub const INTEGER_DIGITS_MAX: usize = 1024;
+pub(crate) const INTEGER_DIGITS_MAX: usize = 1024;
 
 /// The index of the keys of a bucket. Every object is in it.
-pub const KEY_INDEX: &[u8] = b"$key";
+pub(crate) const KEY_INDEX: &[u8] = b"$key";
 /// The index of a bucket. It has every object, and the result of a query is always all of them. The value in the query
 /// has no effect.
-pub const BUCKET_INDEX: &[u8] = b"$bucket";
+pub(crate) const BUCKET_INDEX: &[u8] = b"$bucket";
 
 /// The reason why an entry cannot be indexed, or why a query is impossible.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Error)]
@@ -191,12 +188,12 @@ impl IndexEntry {
 }
 
 /// Whether this is the name, in lower case, of an index that every object is in.
-pub fn is_built_in(index: &[u8]) -> bool {
+pub(crate) fn is_built_in(index: &[u8]) -> bool {
     index == KEY_INDEX || index == BUCKET_INDEX
 }
 
 /// Converts a name to lower case, as Riak does.
-pub fn lower_case(name: &[u8]) -> Bytes {
+pub(crate) fn lower_case(name: &[u8]) -> Bytes {
     name.iter().copied().map(latin_1::lower_case).collect()
 }
 
@@ -227,7 +224,7 @@ pub fn normalize(entries: Vec<(Bytes, Option<Bytes>)>) -> Result<Vec<(Bytes, Byt
 }
 
 /// The entries under which queries find an object that has these pairs. The pairs come from [`normalize`].
-pub fn entries(pairs: &[(Bytes, Bytes)]) -> impl Iterator<Item = IndexEntry> {
+pub(crate) fn entries(pairs: &[(Bytes, Bytes)]) -> impl Iterator<Item = IndexEntry> {
     let queried = pairs.iter().filter(|(name, _)| !is_built_in(name));
     queried.filter_map(|(name, value)| IndexEntry::parse(name.clone(), Some(value.clone())).ok())
 }

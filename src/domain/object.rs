@@ -16,14 +16,11 @@ use super::props::BucketProps;
 use super::selection::LiveCells;
 use crate::support::sorting::DynSort;
 
-#[doc(hidden)]
-pub use super::content::Content;
-#[doc(hidden)]
-pub use super::old_names::object::*;
+pub(crate) use super::content::Content;
 
 /// The conditions of a put. A request can have both.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PutCondition {
+pub(crate) struct PutCondition {
     /// The object must not exist. A tombstone does not count as an object.
     pub if_none_match: bool,
     /// The object must exist, and the request must carry its present context.
@@ -36,7 +33,12 @@ impl PutCondition {
     ///
     /// # Errors
     /// When the condition does not hold.
-    pub fn check(self, context: &CausalContext, seen: &LiveCells, props: &BucketProps) -> Result<(), ObjectError> {
+    pub(crate) fn check(
+        self,
+        context: &CausalContext,
+        seen: &LiveCells,
+        props: &BucketProps,
+    ) -> Result<(), ObjectError> {
         let exists = || is_shown(seen, props);
         if self.if_none_match {
             // If a request has both conditions, this one decides (`riak-behaviour.md#put`).
@@ -98,26 +100,26 @@ pub enum ObjectError {
 
 /// The context of an object. A client that gets it has seen the dots of all values, and the last updates of the data
 /// type content.
-pub fn context_of(cells: &LiveCells) -> CausalContext {
+pub(crate) fn context_of(cells: &LiveCells) -> CausalContext {
     let mut context = cells.data_type_clock();
     cells.siblings().for_each(|(dot, _)| context.see(dot));
     context
 }
 
 /// Whether the object has anything but tombstones.
-pub fn exists(cells: &LiveCells) -> bool {
+pub(crate) fn exists(cells: &LiveCells) -> bool {
     cells.siblings().any(|(_, content)| !content.deleted) || !cells.data_type_clock().is_empty()
 }
 
 /// Whether the object has tombstones and nothing else.
-pub fn is_tombstone(cells: &LiveCells) -> bool {
+pub(crate) fn is_tombstone(cells: &LiveCells) -> bool {
     !exists(cells) && cells.siblings().next().is_some()
 }
 
 /// The values that a reader sees, in a stable order. If the bucket does not keep siblings, that is only the newest
 /// value. There can be older ones from a time when the bucket kept them. Of equally new ones, a value wins over a
 /// tombstone (`riak-behaviour.md#siblings`).
-pub fn shown<'a>(cells: &'a LiveCells, props: &BucketProps) -> Vec<(Dot, &'a Content)> {
+pub(crate) fn shown<'a>(cells: &'a LiveCells, props: &BucketProps) -> Vec<(Dot, &'a Content)> {
     let mut shown: Vec<_> = cells.siblings().collect();
     if !props.allow_mult {
         let newest = shown.into_iter().max_by_key(|(dot, content)| (content.modified, !content.deleted, *dot));
@@ -140,7 +142,7 @@ fn is_shown(cells: &LiveCells, props: &BucketProps) -> bool {
 
 /// The writes of a put or delete, and the size of the object after them.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Written {
+pub(crate) struct Written {
     /// The writes.
     pub delta: Delta,
     /// The siblings. Data type content counts as one.
@@ -166,7 +168,7 @@ impl Written {
 
 /// A write of one plain value.
 #[derive(Clone, Debug)]
-pub struct Put {
+pub(crate) struct Put {
     /// The new value.
     pub content: Content,
     /// The context of the writer. It is empty for a blind write.
@@ -181,22 +183,12 @@ impl Put {
     ///
     /// The new value replaces those that the context covers, and becomes a sibling of the others. In buckets that do
     /// not keep siblings it replaces all. Data type content counts as one value, whose dot is its last update
-    /// (`riak-behaviour.md#plain-requests`).
+    /// (`riak-behaviour.md#plain-requests`). `may_lag` means that the context can cover updates that have not reached
+    /// this datacenter yet.
     ///
     /// # Errors
     /// When the condition does not hold, or the object would exceed a limit.
-    pub fn resolve(
-        self,
-        seen: &LiveCells,
-        dot: Dot,
-        props: &BucketProps,
-        limits: ObjectLimits,
-    ) -> Result<Written, ObjectError> {
-        self.resolve_with(seen, dot, props, limits, false)
-    }
-
-    /// Does the same. `may_lag` means that the context can cover updates that have not reached this datacenter yet.
-    pub(crate) fn resolve_with(
+    pub(crate) fn resolve(
         self,
         seen: &LiveCells,
         dot: Dot,
@@ -250,7 +242,7 @@ fn sibling_key(dot: Dot) -> CellKey {
 
 /// The removal of an object.
 #[derive(Clone, Debug)]
-pub struct Delete {
+pub(crate) struct Delete {
     /// The context of the writer. `None` stands for everything that exists now. An empty context covers nothing, so all
     /// values stay, and the tombstone becomes another sibling.
     pub context: Option<CausalContext>,
@@ -260,7 +252,7 @@ pub struct Delete {
 
 impl Delete {
     /// The tombstone that replaces what the context covers; `None` if there is nothing to remove.
-    pub fn tombstone(self, seen: &LiveCells, props: &BucketProps) -> Option<Put> {
+    pub(crate) fn tombstone(self, seen: &LiveCells, props: &BucketProps) -> Option<Put> {
         let context = match self.context {
             Some(context) => context,
             None if is_shown(seen, props) => context_of(seen),
@@ -271,13 +263,13 @@ impl Delete {
 }
 
 /// Whether the object has data type content and tombstones, but no other plain value.
-pub fn has_idle_tombstones(cells: &LiveCells) -> bool {
+pub(crate) fn has_idle_tombstones(cells: &LiveCells) -> bool {
     let mut siblings = cells.siblings().peekable();
     siblings.peek().is_some() && siblings.all(|(_, content)| content.deleted) && !cells.data_type_clock().is_empty()
 }
 
 /// The delta that removes the tombstones of an object; `None` if it has none, or another plain value beside them.
-pub fn reap(seen: &LiveCells, dot: Dot) -> Option<Delta> {
+pub(crate) fn reap(seen: &LiveCells, dot: Dot) -> Option<Delta> {
     let floors = if is_tombstone(seen) {
         vec![Floor { target: FloorTarget::Siblings, context: context_of(seen) }]
     } else if has_idle_tombstones(seen) {

@@ -32,7 +32,7 @@ pub(crate) struct Preconditions {
 
 /// The condition that does not hold.
 #[derive(Debug)]
-pub(crate) enum Unmet {
+pub enum Unmet {
     /// `if_match` or `if_unmodified_since`.
     Changed,
     /// A condition on the value of a data type.

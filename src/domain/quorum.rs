@@ -93,7 +93,7 @@ pub enum QuorumError {
 ///
 /// # Errors
 /// [`QuorumError::NVal`] when the request asks for more, or for none.
-pub fn effective_n_val(bucket_n_val: u32, requested: Option<u32>) -> Result<u32, QuorumError> {
+pub(crate) fn effective_n_val(bucket_n_val: u32, requested: Option<u32>) -> Result<u32, QuorumError> {
     match requested {
         None => Ok(bucket_n_val),
         Some(n_val) if (1..=bucket_n_val).contains(&n_val) => Ok(n_val),
@@ -110,7 +110,7 @@ fn wanted(n_val: u32, requested: Option<Quorum>, bucket: Quorum) -> Option<u32> 
 ///
 /// # Errors
 /// [`QuorumError::NVal`] when more replicas are wanted than there are.
-pub fn check(n_val: u32, requested: Option<Quorum>, bucket: Quorum) -> Result<(), QuorumError> {
+pub(crate) fn check(n_val: u32, requested: Option<Quorum>, bucket: Quorum) -> Result<(), QuorumError> {
     match wanted(n_val, requested, bucket) {
         Some(replicas) if replicas > n_val => Err(QuorumError::NVal(n_val)),
         _ => Ok(()),
@@ -121,7 +121,7 @@ pub fn check(n_val: u32, requested: Option<Quorum>, bucket: Quorum) -> Result<()
 ///
 /// # Errors
 /// [`QuorumError::InsufficientNodes`].
-pub fn check_read_confirms(wanted: u32) -> Result<(), QuorumError> {
+pub(crate) fn check_read_confirms(wanted: u32) -> Result<(), QuorumError> {
     match wanted {
         want @ 2.. => Err(QuorumError::InsufficientNodes { have: 1, want }),
         _ => Ok(()),
@@ -132,7 +132,7 @@ pub fn check_read_confirms(wanted: u32) -> Result<(), QuorumError> {
 ///
 /// # Errors
 /// [`QuorumError::NodeConfirms`], or [`QuorumError::NVal`] when more nodes are wanted than there are replicas.
-pub fn check_write_confirms(n_val: u32, requested: Option<Quorum>, bucket: Quorum) -> Result<(), QuorumError> {
+pub(crate) fn check_write_confirms(n_val: u32, requested: Option<Quorum>, bucket: Quorum) -> Result<(), QuorumError> {
     match wanted(n_val, requested, bucket) {
         Some(want) if want > n_val => Err(QuorumError::NVal(n_val)),
         Some(want @ 2..) => Err(QuorumError::NodeConfirms { want }),

@@ -9,7 +9,7 @@ use crate::support::erlang::{Term, external};
 /// The numbers of the partitions that would hold an object's replicas, in the order of the ring.
 ///
 /// `ring_size` is a power of two up to 1024. If `bucket_only` is set, all keys of a bucket lie together.
-pub fn partitions(name: &ObjectName, bucket_only: bool, ring_size: u32, n_val: u32) -> Vec<u32> {
+pub(crate) fn partitions(name: &ObjectName, bucket_only: bool, ring_size: u32, n_val: u32) -> Vec<u32> {
     let ring_size = ring_size.max(1);
     let hash = Sha1::digest(placed_term(name, bucket_only));
     // Each partition has 2^160 / ring_size hashes, so the first bits of a hash tell its partition.

@@ -8,7 +8,7 @@ use super::{DeleteRequest, Engine, EngineError, Guarantees, ReadOptions, check_h
 use crate::domain::datatype::condition::Conditions;
 use crate::domain::datatype::overwrite;
 use crate::domain::key::ObjectName;
-use crate::domain::object::{Delete, ObjectError};
+use crate::domain::object::Delete;
 use crate::domain::precondition::Unmet;
 use crate::domain::props::BucketProps;
 use crate::domain::quorum::Quorum;
@@ -19,7 +19,7 @@ use crate::support::telemetry::tally;
 
 impl Engine {
     /// Deletes an object, if the preconditions in `guarantees` hold. If there are conditions, the object must exist.
-    pub(crate) fn delete_with(
+    pub(crate) fn delete(
         &self,
         name: &ObjectName,
         request: DeleteRequest,
@@ -83,23 +83,6 @@ impl Engine {
         write.consistency = consistency;
         Planned { write, change: DeleteChange { read, requirements: Requirements::new(conditions) }, key }
     }
-
-    /// Removes an object. If it does not exist, this is not an error.
-    ///
-    /// # Errors
-    /// When the request is refused, or the store fails.
-    pub async fn delete(
-        &self,
-        name: &ObjectName,
-        request: DeleteRequest,
-        receipt: &mut Receipt,
-    ) -> Result<(), EngineError> {
-        self.delete_with(name, request, &Guarantees::default(), receipt)
-            .await?
-            .into_result()
-            .map(drop)
-            .map_err(|_| ObjectError::Modified.into())
-    }
 }
 
 pub(super) struct DeleteChange<'a> {
@@ -162,8 +145,7 @@ impl Change for DeleteChange<'_> {
         write.options.check(props)?;
         check_hooks(props)?;
         let may_lag = write.engine.datacenters().is_some();
-        let written =
-            tombstone.resolve_with(&seen, inner.clock.draw()?, props, inner.options.object_limits, may_lag)?;
+        let written = tombstone.resolve(&seen, inner.clock.draw()?, props, inner.options.object_limits, may_lag)?;
         count_entries(&written);
         Ok(Ok(Some(written.delta)))
     }

@@ -176,7 +176,7 @@ mod tests {
                 return_view: false,
             };
             let name = ObjectName { bucket: bucket(), key: Bytes::from(format!("{number:02}")) };
-            engine.put(&name, put, None, &mut Receipt::default()).await.unwrap();
+            engine.plain_put(&name, put, None, &mut Receipt::default()).await.unwrap();
         }
         engine
     }

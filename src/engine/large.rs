@@ -117,7 +117,7 @@ impl Turn {
 }
 
 /// Decodes a request of this size. Before a large one, the runtime moves the thread's other tasks to another thread.
-pub fn decode_aside<T>(size_bytes: usize, decode: impl FnOnce() -> T) -> T {
+pub(crate) fn decode_aside<T>(size_bytes: usize, decode: impl FnOnce() -> T) -> T {
     if size_bytes > LARGE_BYTES_MIN && has_other_threads() { task::block_in_place(decode) } else { decode() }
 }
 

@@ -3,9 +3,8 @@
 //! Knows: the domain, the store's trait, bucket types and properties, deadlines.
 //! Must not know: messages, connections, any front end, any particular store.
 
-pub mod atomix;
-#[doc(hidden)]
-pub mod buckets;
+pub(crate) mod atomix;
+pub(crate) mod buckets;
 mod changes;
 mod clock;
 mod consistent;
@@ -25,11 +24,11 @@ mod listing;
 mod load;
 mod map_edit;
 mod marks;
+#[cfg(test)]
 mod merge;
 mod name_pages;
 mod object_locks;
 mod objects;
-mod old_names;
 mod options;
 mod parts;
 mod put;
@@ -82,25 +81,27 @@ use crate::support::telemetry::metrics;
 use crate::support::telemetry::task::AbortOnDropHandle;
 use crate::support::telemetry::top::snapshot::DiskUsage;
 
-pub use self::buckets::{BucketType, Buckets, CreateError, TypeError};
+#[cfg(test)]
+pub(crate) use self::buckets::BucketType;
+pub(crate) use self::buckets::{Buckets, CreateError, TypeError};
 pub(crate) use self::buckets::{CatalogChange, DeclaredType, SearchSettings};
 pub(crate) use self::buckets::{decode_bucket_record, is_initial_record, record_text};
 pub(crate) use self::changes::{Absence, ChangeFeed, FeedError, Page, Since};
 pub(crate) use self::coordinator::Aborted;
-pub use self::datatypes::{DataTypeBucket, Fetched};
+pub(crate) use self::datatypes::{DataTypeBucket, Fetched};
 pub use self::error::EngineError;
-pub use self::expiry::ExpiryOptions;
+pub(crate) use self::expiry::ExpiryOptions;
 pub(crate) use self::import::ledger::Topic;
 pub(crate) use self::import::riak_contexts::FOLLOWING_LEASE;
-pub use self::indexes::{IndexQuery, Postings};
-pub use self::inspect::{CausalState, InspectError, MemberRange, Members, SiblingState};
-pub use self::large::decode_aside;
+pub(crate) use self::indexes::{IndexQuery, Postings};
+pub(crate) use self::inspect::{CausalState, InspectError, MemberRange, Members};
+pub(crate) use self::large::decode_aside;
 pub(crate) use self::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN, Turn, text_elements};
-pub use self::listing::Listing;
+pub(crate) use self::listing::Listing;
 pub(crate) use self::load::Loader;
 pub(crate) use self::name_pages::NamesRequest;
 pub(crate) use self::objects::{ExpiringView, name_to_write};
-pub use self::objects::{ObjectView, TypedContent, generate_key};
+pub(crate) use self::objects::{ObjectView, generate_key};
 pub use self::options::{DeleteMode, EngineOptions};
 pub(crate) use self::parts::PageRequest;
 pub(crate) use self::read_view::ReadView;
@@ -108,7 +109,7 @@ pub(crate) use self::reads::next_page;
 pub(crate) use self::replace::{CheckedReplacement, Replaced};
 pub(crate) use self::replace_condition::{ReplaceCondition, Skipped};
 pub use self::replicas::{ReadOptions, WriteOptions};
-pub use self::requests::{DeleteRequest, PutRequest};
+pub(crate) use self::requests::{DeleteRequest, PutRequest};
 pub(crate) use self::requests::{Guarantees, UpdateGuarantees};
 pub(crate) use self::scan::Scanned;
 pub(crate) use self::search_feed::SearchFeed;
@@ -119,10 +120,7 @@ pub(crate) use self::watch::state::State;
 pub(crate) use self::watch::watched::WatchError;
 pub(crate) use self::watch::{Watch, WatchOptions};
 
-#[doc(hidden)]
-pub use self::old_names::*;
-#[doc(hidden)]
-pub use crate::support::{receipt::StoreError, telemetry::measure::DurableCounts};
+pub(crate) use crate::support::{receipt::StoreError, telemetry::measure::DurableCounts};
 
 /// Runs operations on one store. Cloning gives another handle to the same engine.
 ///

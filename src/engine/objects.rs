@@ -275,7 +275,7 @@ fn last_update(clock: &CausalContext) -> Option<Dot> {
 ///
 /// # Errors
 /// When the system gives no random numbers.
-pub fn generate_key() -> Result<String, EngineError> {
+pub(crate) fn generate_key() -> Result<String, EngineError> {
     let mut number = [0; 20];
     getrandom::fill(&mut number).map_err(EngineError::Random)?;
     Ok(base62::encode(number))
@@ -367,16 +367,18 @@ mod tests {
     async fn deletes_go_by_the_buckets_rw_where_they_name_no_quorum() {
         let (engine, name) = (engine().await, name("plain"));
         set(&engine, &name, Property::Rw(Quorum(5))).await;
-        let refused = engine.delete(&name, delete(None), &mut Receipt::default()).await;
+        let refused = engine.plain_delete(&name, delete(None), &mut Receipt::default()).await;
         assert!(matches!(refused, Err(EngineError::Quorum(QuorumError::NVal(3)))), "{refused:?}");
         let one = DeleteRequest { rw: Some(Quorum::ONE), ..delete(None) };
-        assert!(engine.delete(&name, one, &mut Receipt::default()).await.is_ok());
+        assert!(engine.plain_delete(&name, one, &mut Receipt::default()).await.is_ok());
         let write = WriteOptions { w: Some(Quorum(1)), ..WriteOptions::default() };
-        assert!(engine.delete(&name, DeleteRequest { write, ..delete(None) }, &mut Receipt::default()).await.is_ok());
+        assert!(
+            engine.plain_delete(&name, DeleteRequest { write, ..delete(None) }, &mut Receipt::default()).await.is_ok()
+        );
         // Deletes ignore the bucket's `w` and `r`.
         set(&engine, &name, Property::Rw(Quorum::QUORUM)).await;
         set(&engine, &name, Property::W(Quorum(5))).await;
-        assert!(engine.delete(&name, delete(None), &mut Receipt::default()).await.is_ok());
+        assert!(engine.plain_delete(&name, delete(None), &mut Receipt::default()).await.is_ok());
     }
 
     #[tokio::test]
@@ -384,9 +386,9 @@ mod tests {
         let (engine, name) = (engine().await, name("plain"));
         let one = WriteOptions { node_confirms: Some(Quorum(1)), ..WriteOptions::default() };
         set(&engine, &name, Property::NodeConfirms(Quorum::QUORUM)).await;
-        let refused = engine.put(&name, put("v"), None, &mut Receipt::default()).await;
+        let refused = engine.plain_put(&name, put("v"), None, &mut Receipt::default()).await;
         assert!(matches!(refused, Err(EngineError::Quorum(QuorumError::NodeConfirms { want: 2 }))), "{refused:?}");
-        engine.put(&name, PutRequest { options: one, ..put("v") }, None, &mut Receipt::default()).await.unwrap();
+        engine.plain_put(&name, PutRequest { options: one, ..put("v") }, None, &mut Receipt::default()).await.unwrap();
         let refused = engine.get(&name, ReadOptions::default(), None, &mut Receipt::default()).await.err().unwrap();
         assert!(matches!(refused, EngineError::Quorum(QuorumError::InsufficientNodes { have: 1, want: 2 })));
         let one = ReadOptions { node_confirms: Some(1), ..ReadOptions::default() };
@@ -399,14 +401,14 @@ mod tests {
     #[tokio::test]
     async fn nobody_confirms_to_a_delete_what_is_not_there() {
         let (engine, name) = (engine().await, name("plain"));
-        assert!(engine.delete(&name, delete(None), &mut Receipt::default()).await.is_ok());
+        assert!(engine.plain_delete(&name, delete(None), &mut Receipt::default()).await.is_ok());
         set(&engine, &name, Property::NodeConfirms(Quorum(1))).await;
         set(&engine, &name, Property::NotfoundOk(false)).await;
-        let refused = engine.delete(&name, delete(None), &mut Receipt::default()).await;
+        let refused = engine.plain_delete(&name, delete(None), &mut Receipt::default()).await;
         let expected = QuorumError::InsufficientNodes { have: 0, want: 1 };
         assert!(matches!(refused, Err(EngineError::Quorum(error)) if error == expected));
-        engine.put(&name, put("v"), None, &mut Receipt::default()).await.unwrap();
-        assert!(engine.delete(&name, delete(None), &mut Receipt::default()).await.is_ok());
+        engine.plain_put(&name, put("v"), None, &mut Receipt::default()).await.unwrap();
+        assert!(engine.plain_delete(&name, delete(None), &mut Receipt::default()).await.is_ok());
     }
 
     #[tokio::test]
@@ -414,10 +416,13 @@ mod tests {
         let engine = engine().await;
         let options = WriteOptions { n_val: Some(9), ..WriteOptions::default() };
         assert!(
-            engine.put(&name("once"), PutRequest { options, ..put("v") }, None, &mut Receipt::default()).await.is_ok()
+            engine
+                .plain_put(&name("once"), PutRequest { options, ..put("v") }, None, &mut Receipt::default())
+                .await
+                .is_ok()
         );
         let refused =
-            engine.put(&name("plain"), PutRequest { options, ..put("v") }, None, &mut Receipt::default()).await;
+            engine.plain_put(&name("plain"), PutRequest { options, ..put("v") }, None, &mut Receipt::default()).await;
         assert!(matches!(refused, Err(EngineError::Quorum(QuorumError::NVal(9)))), "{refused:?}");
     }
 
@@ -430,30 +435,31 @@ mod tests {
         };
         assert!(
             engine
-                .put(&name, PutRequest { context: context(100), ..put("v") }, None, &mut Receipt::default())
+                .plain_put(&name, PutRequest { context: context(100), ..put("v") }, None, &mut Receipt::default())
                 .await
                 .is_ok()
         );
-        let refused =
-            engine.put(&name, PutRequest { context: context(101), ..put("v") }, None, &mut Receipt::default()).await;
+        let refused = engine
+            .plain_put(&name, PutRequest { context: context(101), ..put("v") }, None, &mut Receipt::default())
+            .await;
         assert!(matches!(refused, Err(EngineError::TooManyActors(101))), "{refused:?}");
-        let refused = engine.delete(&name, delete(context(101)), &mut Receipt::default()).await;
+        let refused = engine.plain_delete(&name, delete(context(101)), &mut Receipt::default()).await;
         assert!(matches!(refused, Err(EngineError::TooManyActors(101))), "{refused:?}");
     }
 
     #[tokio::test]
     async fn a_value_that_nobody_is_shown_is_no_match() {
         let (engine, name) = (engine().await, name("plain"));
-        engine.put(&name, put("old"), None, &mut Receipt::default()).await.unwrap();
-        engine.delete(&name, delete(Some(Bytes::new())), &mut Receipt::default()).await.unwrap();
+        engine.plain_put(&name, put("old"), None, &mut Receipt::default()).await.unwrap();
+        engine.plain_delete(&name, delete(Some(Bytes::new())), &mut Receipt::default()).await.unwrap();
         let condition = PutCondition { if_none_match: true, if_not_modified: false };
         let first = || PutRequest { condition, ..put("new") };
-        let refused = engine.put(&name, first(), None, &mut Receipt::default()).await;
+        let refused = engine.plain_put(&name, first(), None, &mut Receipt::default()).await;
         assert!(matches!(refused, Err(EngineError::Object(ObjectError::MatchFound))), "{refused:?}");
         // Now readers are shown the newest value, which is the tombstone.
         set(&engine, &name, Property::AllowMult(false)).await;
         assert!(engine.get(&name, ReadOptions::default(), None, &mut Receipt::default()).await.unwrap().is_deleted());
-        engine.put(&name, first(), None, &mut Receipt::default()).await.unwrap();
+        engine.plain_put(&name, first(), None, &mut Receipt::default()).await.unwrap();
         assert_eq!(
             engine.get(&name, ReadOptions::default(), None, &mut Receipt::default()).await.unwrap().siblings[0].1.value,
             "new"

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use super::{ExpiryOptions, KeyLimits};
 use crate::domain::datatype::limits::UpdateLimits;
 use crate::domain::object::ObjectLimits;
 use crate::domain::props::{BucketProps, PropsChange, PropsError};
+use crate::support::budget::MemoryBudget;
 
 /// How long the tombstones of an object stay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,8 +18,14 @@ pub enum DeleteMode {
 }
 
 /// The options of an engine. The default has generous limits, keeps tombstones, and creates no bucket types.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct EngineOptions {
+    /// How objects expire.
+    pub expiry: ExpiryOptions,
+    /// The limits on idempotency keys.
+    pub key_limits: KeyLimits,
+    /// The memory for large requests and responses. The front ends share it.
+    pub budget: MemoryBudget,
     /// How long tombstones stay.
     pub delete_mode: DeleteMode,
     /// The memory for objects whose tombstones wait to be removed, in bytes. If an object does not fit, its tombstones
@@ -47,6 +55,9 @@ impl Default for EngineOptions {
     fn default() -> Self {
         let no_limits = ObjectLimits { siblings_max: usize::MAX, object_size_bytes_max: usize::MAX };
         Self {
+            expiry: ExpiryOptions::default(),
+            key_limits: KeyLimits::default(),
+            budget: MemoryBudget::default(),
             delete_mode: DeleteMode::Keep,
             tombstones_waiting_bytes_max: 1024 * 1024,
             object_limits: no_limits,

@@ -297,7 +297,7 @@ mod tests {
         let bucket = engine.data_type_bucket(&name().bucket).unwrap();
         let operation = datatype::Operation::Map(operation);
         let update = Update { operation, context: None, options: WriteOptions::default() };
-        engine.update(&name(), &bucket, update, None, &mut Receipt::default()).await.unwrap();
+        engine.plain_update(&name(), &bucket, update, None, &mut Receipt::default()).await.unwrap();
     }
 
     async fn read_fields(engine: &Engine) -> String {

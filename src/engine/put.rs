@@ -53,7 +53,7 @@ impl WriteOutcome {
 
 impl Engine {
     /// Stores a value, if the preconditions in `guarantees` hold.
-    pub(crate) async fn put_with(
+    pub(crate) async fn put(
         &self,
         name: &ObjectName,
         request: PutRequest,
@@ -116,24 +116,6 @@ impl Engine {
         Planned { write, change, key }
     }
 
-    /// Stores a value. If the request asks for it, returns the object afterwards, and the sink gets the value of data
-    /// type content.
-    ///
-    /// # Errors
-    /// When the request is refused, or the store fails.
-    pub async fn put(
-        &self,
-        name: &ObjectName,
-        request: PutRequest,
-        sink: Option<&mut (dyn ValueSink + Send)>,
-        receipt: &mut Receipt,
-    ) -> Result<Option<ObjectView>, EngineError> {
-        self.put_with(name, request, &Guarantees::default(), sink, receipt)
-            .await?
-            .into_result()
-            .map_err(|_| ObjectError::Modified.into())
-    }
-
     /// Makes the checks of a put that need no look at the object. Puts the index entries in order.
     pub(super) fn check_put(
         &self,
@@ -172,7 +154,6 @@ impl Engine {
             let key = String::from_utf8_lossy(&name.key);
             let bucket = String::from_utf8_lossy(&name.bucket.bucket);
             tracing::warn!(
-                target: "ombak::engine::objects",
                 bucket = &*bucket,
                 key = &*key,
                 siblings,
@@ -272,7 +253,7 @@ impl Change for PutChange {
             if self.replaces_all { object::context_of(&seen) } else { write.context.clone().unwrap_or_default() };
         let put = Put { content: mem::take(&mut self.content), context, condition: self.condition };
         let may_lag = engine.datacenters().is_some();
-        let written = put.resolve_with(&seen, dot, props, engine.inner.options.object_limits, may_lag)?;
+        let written = put.resolve(&seen, dot, props, engine.inner.options.object_limits, may_lag)?;
         if self.metadata.elements > 0 && written.siblings > 1 {
             // One read or delete handles the metadata of all siblings.
             let kept = written.kept(&seen).map(|kept| MetadataSize::of(name, kept, &kept.indexes));

@@ -211,14 +211,14 @@ impl Engine {
                 }
                 let context = if is_first { object::context_of(&seen) } else { CausalContext::new() };
                 let put = Put { content: *content, context, condition: PutCondition::default() };
-                return Ok(put.resolve(&seen, dot, props, self.inner.options.object_limits)?.delta);
+                return Ok(put.resolve(&seen, dot, props, self.inner.options.object_limits, false)?.delta);
             }
         };
         let assigned = dated.time.max(seen.after_assignments());
         let request = Request { dot: dated, assigned, context: None, hll_precision: props.hll_precision() };
         let (floors, seen) =
             if is_first { (expiry::floors_over(&seen), LiveCells::default()) } else { (Vec::new(), seen) };
-        let mut delta = Delta { dot, floors, ..update::resolve(operation, request, seen)? };
+        let mut delta = Delta { dot, floors, ..update::resolve(operation, request, seen, false)? };
         for cell in &mut delta.puts {
             if let (Payload::Hll(empty), Some(registers)) = (&mut cell.payload, &registers) {
                 let mut sketch = Sketch::new(request.hll_precision);

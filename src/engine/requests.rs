@@ -45,7 +45,7 @@ impl Guarantees {
 
 /// What a client can demand of an update, in addition to the guarantees of any write.
 #[derive(Debug, Default)]
-pub(crate) struct UpdateGuarantees {
+pub struct UpdateGuarantees {
     pub(crate) write: Guarantees,
     /// Conditions on the value of a data type before an update.
     pub(crate) conditions: Conditions,
@@ -65,7 +65,7 @@ impl From<Guarantees> for UpdateGuarantees {
 
 /// A put, as a front end passes it to the engine.
 #[derive(Debug)]
-pub struct PutRequest {
+pub(crate) struct PutRequest {
     /// The new value with its metadata. The engine sets the modification time and the index entries.
     pub content: Content,
     /// The index entries as the client gave them. An entry may lack its value.
@@ -82,7 +82,7 @@ pub struct PutRequest {
 
 /// A delete, as a front end passes it to the engine.
 #[derive(Debug)]
-pub struct DeleteRequest {
+pub(crate) struct DeleteRequest {
     /// The context's bytes, if the client sent any. With an empty context all values stay, and the tombstone becomes
     /// another sibling.
     pub context: Option<Bytes>,

@@ -10,10 +10,8 @@ use super::large::LargeRequests;
 use super::object_locks::ObjectLocks;
 use super::reaper::Reaper;
 use super::removers::Removers;
-use super::{Buckets, DeleteMode, Engine, EngineError, EngineOptions, ExpiryOptions, Inner, idempotency, trimmer};
+use super::{Buckets, DeleteMode, Engine, EngineError, EngineOptions, Inner, idempotency, trimmer};
 use crate::store::Store;
-use crate::store::used_keys::KeyLimits;
-use crate::support::budget::MemoryBudget;
 
 impl Engine {
     /// Starts an engine on a store. Must be called inside a tokio runtime, since tombstones and expired objects are
@@ -22,29 +20,7 @@ impl Engine {
     /// # Errors
     /// When the store's records cannot be read, or the first bucket types cannot be written.
     pub async fn start(store: Arc<dyn Store>, options: EngineOptions) -> Result<Self, EngineError> {
-        Self::start_with(store, options, ExpiryOptions::default()).await
-    }
-
-    /// Does the same as [`start`](Self::start), with options for objects that expire.
-    ///
-    /// # Errors
-    /// Those of `start`.
-    pub async fn start_with(
-        store: Arc<dyn Store>,
-        options: EngineOptions,
-        expiry: ExpiryOptions,
-    ) -> Result<Self, EngineError> {
-        Self::start_within(store, options, expiry, MemoryBudget::default(), KeyLimits::default()).await
-    }
-
-    /// Does the same, with the budget and the limits of a server.
-    pub(crate) async fn start_within(
-        store: Arc<dyn Store>,
-        options: EngineOptions,
-        expiry: ExpiryOptions,
-        budget: MemoryBudget,
-        key_limits: KeyLimits,
-    ) -> Result<Self, EngineError> {
+        let (expiry, budget, key_limits) = (options.expiry.clone(), options.budget.clone(), options.key_limits);
         let clock = Arc::new(HybridClock::with_wall(store.clone(), expiry.wall_clock)?);
         let default_props = options.default_props()?;
         let buckets = Buckets::load(store.clone(), options.n_val_default, default_props, options.key_size_bytes_max);

@@ -85,9 +85,9 @@ impl Engine {
     ) -> Result<UpdateOutcome, EngineError> {
         let outcome = match action {
             Action::Update(bucket, update) => {
-                return self.update_with(name, &bucket, update, &guarantees, sink, receipt).await;
+                return self.update(name, &bucket, update, &guarantees, sink, receipt).await;
             }
-            Action::Put(request) => self.put_with(name, request, &guarantees.write, None, receipt).await?,
+            Action::Put(request) => self.put(name, request, &guarantees.write, None, receipt).await?,
             Action::Delete(request) => {
                 self.delete_if(name, request, &guarantees.write, &guarantees.conditions, receipt).await?
             }

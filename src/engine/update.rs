@@ -15,7 +15,7 @@ use crate::domain::cell::{CellKey, CounterShare, Element, Path, Payload};
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::condition::Conditions;
 use crate::domain::datatype::dotted::{self, DottedField, Repeatable};
-use crate::domain::datatype::update::{Request, resolve_with};
+use crate::domain::datatype::update::{Request, resolve};
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
 use crate::domain::datatype::{DataType, ELEMENT_BYTES, Operation, UpdateError, overwrite};
 use crate::domain::deadline;
@@ -44,11 +44,11 @@ pub struct Update {
 }
 
 /// An object in the state in which an update left it. [`Engine::read_updated`] reads it.
-pub(crate) struct UpdatedObject(pub(super) Box<(OpenObject, Expiry)>);
+pub struct UpdatedObject(pub(super) Box<(OpenObject, Expiry)>);
 
 /// The result of a valid update. A retry with a used idempotency key counts as applied.
 #[must_use]
-pub(crate) enum UpdateOutcome {
+pub enum UpdateOutcome {
     /// The update is applied. A caller that asked for the object must read it separately.
     Applied,
     /// The update is applied, and the sink has received the value that this causal context describes.
@@ -72,7 +72,7 @@ impl UpdateOutcome {
 
 impl Engine {
     /// Applies an update atomically, if the preconditions in `guarantees` hold. A sink receives the resulting value.
-    pub(crate) async fn update_with(
+    pub async fn update(
         &self,
         name: &ObjectName,
         bucket: &DataTypeBucket,
@@ -137,24 +137,6 @@ impl Engine {
         let mut write = Write::new(self, kind, name, props, context, options, &guarantees.write);
         write.demand.is_conditional |= change.is_exclusive();
         Planned { write, change, key }
-    }
-
-    /// Applies an update atomically. If there is a sink, it receives the resulting value, and the causal context of that
-    /// value is returned.
-    ///
-    /// # Errors
-    /// When the update is refused, or the store fails.
-    pub async fn update(
-        &self,
-        name: &ObjectName,
-        bucket: &DataTypeBucket,
-        update: Update,
-        sink: Option<&mut (dyn ValueSink + Send)>,
-        receipt: &mut Receipt,
-    ) -> Result<Option<CausalContext>, EngineError> {
-        let outcome = self.update_with(name, bucket, update, &UpdateGuarantees::default(), sink, receipt).await?;
-        // The default guarantees have no precondition that could fail.
-        Ok(outcome.into_result().unwrap_or_default())
     }
 }
 
@@ -281,7 +263,7 @@ impl Change for UpdateChange<'_> {
         };
         Ok(match self.guarantees.replaces_value {
             true => overwrite::resolve(self.operation.clone(), request, &seen)?,
-            false => resolve_with(&self.operation, request, seen, write.guarantees.ignores_absent)?,
+            false => resolve(&self.operation, request, seen, write.guarantees.ignores_absent)?,
         })
     }
 
@@ -421,7 +403,7 @@ impl UpdateChange<'_> {
             let edit = overwrite::edit(&operation, &seen).map_err(EngineError::from);
             let limits = write.engine.inner.options.update_limits;
             match edit.and_then(|edit| Ok(limits.check(&edit).map(|_| edit)?)) {
-                Ok(edit) => return Ok(resolve_with(edit, Request { context: None, ..request }, seen, true)?),
+                Ok(edit) => return Ok(resolve(edit, Request { context: None, ..request }, seen, true)?),
                 Err(error) if !may_rewrite(write.engine) => return Err(error),
                 Err(_) => {}
             }
@@ -429,7 +411,7 @@ impl UpdateChange<'_> {
         if self.guarantees.replaces_value {
             return Ok(overwrite::resolve(operation, request, &seen)?);
         }
-        Ok(resolve_with(operation, request, seen, write.guarantees.ignores_absent)?)
+        Ok(resolve(operation, request, seen, write.guarantees.ignores_absent)?)
     }
 }
 

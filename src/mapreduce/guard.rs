@@ -9,13 +9,13 @@ use crate::support::erlang::Term;
 
 /// The buckets that a job may read. By default these are all.
 #[derive(Clone, Default)]
-pub struct ReadGuard(Option<Arc<Refusal>>);
+pub(crate) struct ReadGuard(Option<Arc<Refusal>>);
 
 type Refusal = dyn Fn(&BucketName) -> Option<String> + Send + Sync;
 
 impl ReadGuard {
     /// Calls `refusal` before each read. It returns a text if the job may not read the bucket.
-    pub fn new(refusal: impl Fn(&BucketName) -> Option<String> + Send + Sync + 'static) -> Self {
+    pub(crate) fn new(refusal: impl Fn(&BucketName) -> Option<String> + Send + Sync + 'static) -> Self {
         Self(Some(Arc::new(refusal)))
     }
 

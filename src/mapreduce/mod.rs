@@ -13,7 +13,6 @@ mod input;
 mod javascript;
 mod job;
 mod map;
-mod old_names;
 mod output;
 mod parse;
 mod plan;
@@ -25,21 +24,18 @@ mod source;
 use std::time::Duration;
 
 pub(crate) use self::budget::{Busy, Charge, reserve};
-pub use self::error::{
-    Caller, Failure, Fault, InputsError, JobError, PhaseName, PhaseRefusal, QueryError, SendingError,
-};
-pub use self::filter::FilterError;
-pub use self::guard::ReadGuard;
-pub use self::javascript::{JavaScript, JavaScriptLimits, host_javascript_workers};
-pub use self::job::{Encoding, Function, IndexInput, Inputs, Job, LinkMatch, Phase, PhaseKind, Script};
-pub use self::output::{PhaseResults, Sent};
-pub use self::run::start;
-pub(crate) use self::run::start_with;
+#[cfg(test)]
+pub(crate) use self::error::PhaseName;
+pub(crate) use self::error::{Caller, Failure, Fault, InputsError, JobError, PhaseRefusal, QueryError, SendingError};
+pub(crate) use self::filter::FilterError;
+pub(crate) use self::guard::ReadGuard;
+pub(crate) use self::javascript::{JavaScript, JavaScriptLimits, host_javascript_workers};
+pub use self::job::Job;
+pub(crate) use self::job::{Inputs, PhaseKind};
+pub(crate) use self::output::{PhaseResults, Sent};
+pub(crate) use self::run::start;
 pub(crate) use self::search_input::{Matches, SearchInput};
 use crate::support::erlang::external::TermLimits;
-
-#[doc(hidden)]
-pub use self::old_names::*;
 
 /// Limits on each job. The default values are given below.
 #[derive(Clone, Debug)]

@@ -24,7 +24,7 @@ const FRAME_PART: usize = 32;
 
 /// Some results of one phase.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PhaseResults {
+pub(crate) struct PhaseResults {
     /// The number of the phase, from 0.
     pub phase: u32,
     /// A list of results, in the encoding of the job.
@@ -32,7 +32,7 @@ pub struct PhaseResults {
 }
 
 /// Results or an error, with a receipt. They may reach the client once this receipt and all earlier ones have resolved.
-pub type Sent = (Result<PhaseResults, JobError>, Receipt);
+pub(crate) type Sent = (Result<PhaseResults, JobError>, Receipt);
 
 /// Sends results when they are made.
 ///

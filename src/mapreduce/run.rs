@@ -35,21 +35,8 @@ const MAP_BATCH: usize = 64;
 const FRAMES_AHEAD: usize = 2;
 
 /// Starts a job, and returns a channel with its results. An error is the last message. The job ends when the receiver
-/// is dropped. This must be called inside a tokio runtime.
-///
-/// # Errors
-/// When the job cannot begin.
-pub fn start(
-    engine: Engine,
-    guard: ReadGuard,
-    job: Job,
-    options: &MapReduceOptions,
-) -> Result<mpsc::Receiver<Sent>, JobError> {
-    start_with(engine, guard, job, None, options)
-}
-
-/// The same, with the matches of the job's search as its inputs.
-pub(crate) fn start_with(
+/// is dropped. `matches` are the inputs of a job with a search. This must be called inside a tokio runtime.
+pub(crate) fn start(
     engine: Engine,
     guard: ReadGuard,
     job: Job,
@@ -284,7 +271,7 @@ mod tests {
         };
         let bucket = BucketName::new(None, "b".into());
         engine
-            .put(
+            .plain_put(
                 &ObjectName { bucket, key: Bytes::copy_from_slice(key.as_bytes()) },
                 request,
                 None,
@@ -340,7 +327,7 @@ mod tests {
         options: &MapReduceOptions,
     ) -> Result<Vec<(u32, serde_json::Value)>, JobError> {
         let mut phases = BTreeMap::<_, Vec<_>>::new();
-        for (phase, results) in collect(start(engine.clone(), ReadGuard::default(), job, options)?).await? {
+        for (phase, results) in collect(start(engine.clone(), ReadGuard::default(), job, None, options)?).await? {
             phases.entry(phase).or_default().extend(results);
         }
         Ok(phases.into_iter().map(|(phase, results)| (phase, results.into())).collect())
@@ -359,7 +346,7 @@ mod tests {
         let engine = numbers(2500).await;
         let options = MapReduceOptions::default();
         let job = job_on(r#""b""#, &[phase("map", "map_object_value", "")]);
-        let frames = collect(start(engine, ReadGuard::default(), job, &options).unwrap()).await.unwrap();
+        let frames = collect(start(engine, ReadGuard::default(), job, None, &options).unwrap()).await.unwrap();
         let sizes: Vec<_> = frames.iter().map(|(_, results)| results.len()).collect();
         // The first results come one by one, and later ones in batches.
         assert!(sizes[..60].iter().all(|size| *size == 1), "{sizes:?}");
@@ -412,9 +399,9 @@ mod tests {
         let value = [phase("map", "map_object_value", "")];
         let job = |inputs| job_on(inputs, &value);
         let options = MapReduceOptions::default();
-        let started = start(engine.clone(), guard.clone(), job(r#"[["b","a"]]"#), &options).unwrap();
+        let started = start(engine.clone(), guard.clone(), job(r#"[["b","a"]]"#), None, &options).unwrap();
         assert_eq!(failure(collect(started).await).1, r#"<<"not b">>"#);
-        let started = start(engine, guard, job(r#"[["other","a"]]"#), &options).unwrap();
+        let started = start(engine, guard, job(r#"[["other","a"]]"#), None, &options).unwrap();
         assert!(failure(collect(started).await).2.unwrap().contains("notfound"));
     }
 
@@ -447,7 +434,7 @@ mod tests {
         let engine = engine().await;
         let sending = |inputs| {
             let job = job_on(inputs, &[]);
-            match start(engine.clone(), ReadGuard::default(), job, &MapReduceOptions::default()) {
+            match start(engine.clone(), ReadGuard::default(), job, None, &MapReduceOptions::default()) {
                 Err(JobError::Sending(error)) => error,
                 other => panic!("{other:?}"),
             }
@@ -461,6 +448,7 @@ mod tests {
             engine,
             ReadGuard::default(),
             job_on(r#""b""#, &[phase("map", "nope", "")]),
+            None,
             &MapReduceOptions::default(),
         );
         let reason = PhaseRefusal::NotExported { module: "riak_kv_mapreduce".into(), function: "nope".into() };
@@ -613,6 +601,7 @@ mod tests {
             engine.clone(),
             ReadGuard::default(),
             job_on(r#""b""#, &[javascript("map", source)]),
+            None,
             &MapReduceOptions::default(),
         );
         assert!(matches!(refused, Err(JobError::Phase { reason: PhaseRefusal::NotCallable, .. })));
@@ -625,7 +614,7 @@ mod tests {
         let forever = || job_on(r#""b""#, &[javascript("map", r#""source":"function() { for (;;) {} }""#)]);
         let hurried = Job { timeout: Duration::from_millis(10), ..forever() };
         assert!(matches!(run(&engine, hurried, &options).await, Err(JobError::Timeout)));
-        drop(start(engine.clone(), ReadGuard::default(), forever(), &options).unwrap());
+        drop(start(engine.clone(), ReadGuard::default(), forever(), None, &options).unwrap());
         // Both interpreters are free again long before their time is over.
         let ones = javascript("map", r#""source":"v => [1]""#);
         assert_eq!(run(&engine, job_on(r#""b""#, &[ones]), &options).await.unwrap(), vec![(0, serde_json::json!([1]))]);
@@ -656,9 +645,10 @@ mod tests {
         let values = || job_on(r#""b""#, &[phase("map", "map_object_value", "")]);
         let hurried = Job { timeout: Duration::ZERO, ..values() };
         let hurried =
-            collect(start(engine.clone(), ReadGuard::default(), hurried, &MapReduceOptions::default()).unwrap()).await;
+            collect(start(engine.clone(), ReadGuard::default(), hurried, None, &MapReduceOptions::default()).unwrap())
+                .await;
         assert!(matches!(hurried, Err(JobError::Timeout)), "{hurried:?}");
-        let mut receiver = start(engine, ReadGuard::default(), values(), &MapReduceOptions::default()).unwrap();
+        let mut receiver = start(engine, ReadGuard::default(), values(), None, &MapReduceOptions::default()).unwrap();
         assert!(receiver.recv().await.unwrap().0.is_ok());
         assert!(tasks() > before);
         drop(receiver);

@@ -116,7 +116,10 @@ mod tests {
     #[tokio::test]
     async fn nobody_is_served_by_permissions_that_others_may_have_taken_back() {
         let store = Arc::new(MemoryStore::of_several(ActorId(1)));
-        let security = Security::load(store.clone(), Algorithm::Pbkdf2 { iterations: 1 }).await.unwrap();
+        let security =
+            Security::load(store.clone(), Algorithm::Pbkdf2 { iterations: 1 }, crate::security::TlsSupport::Mutual)
+                .await
+                .unwrap();
         let audit = Audit { by: "a test".to_owned(), command: "a change".to_owned() };
         let grant = security.change(audit, |directory| {
             directory.add_user("bob", RoleChange::default())?;

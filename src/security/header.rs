@@ -6,7 +6,7 @@ use zeroize::Zeroizing;
 
 /// Parses `Basic` or `Bearer` with the base64 of `USER:PASSWORD`. The name ends at the first colon, and both parts may
 /// be empty. Returns `None` for any other form.
-pub fn parse_authorization(header: &[u8]) -> Option<(String, Zeroizing<Vec<u8>>)> {
+pub(crate) fn parse_authorization(header: &[u8]) -> Option<(String, Zeroizing<Vec<u8>>)> {
     let credentials = strip_scheme(header, "Basic").or_else(|| strip_scheme(header, "Bearer"))?;
     let decoded = Zeroizing::new(STANDARD.decode(credentials).ok()?);
     let (user, password) = decoded.split_at_checked(decoded.iter().position(|byte| *byte == b':')?)?;

@@ -39,7 +39,7 @@ impl fmt::Debug for Credentials {
 
 /// What the files of a server allow. Every login needs TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TlsSupport {
+pub enum TlsSupport {
     None,
     /// There is no authority for the certificates of clients.
     ServerOnly,

@@ -47,20 +47,8 @@ struct Inner {
 }
 
 impl Logins {
-    /// No client has logged in yet.
-    ///
-    /// # Errors
-    /// When the system has no random numbers.
-    pub fn new(security: Security, limits: LoginLimits) -> Result<Self, SecurityError> {
-        Self::behind(TrustedProxies::default(), security, limits)
-    }
-
-    /// The same, with proxies that may name their clients.
-    pub(crate) fn behind(
-        proxies: TrustedProxies,
-        security: Security,
-        limits: LoginLimits,
-    ) -> Result<Self, SecurityError> {
+    /// No client has logged in yet. The proxies may name their clients.
+    pub fn new(proxies: TrustedProxies, security: Security, limits: LoginLimits) -> Result<Self, SecurityError> {
         let LoginLimits { checks_max, failures_per_minute_max } = limits;
         let inner = Inner {
             remembered: Mutex::new(Remembered::new(security.directory())?),
@@ -209,7 +197,9 @@ mod tests {
     /// The user `bob` with the password `secret`, and three failures a minute.
     async fn logins() -> Logins {
         let store = Arc::new(MemoryStore::new(ActorId(1)));
-        let security = Security::load(store, Algorithm::Pbkdf2 { iterations: 1 }).await.unwrap();
+        let security = Security::load(store, Algorithm::Pbkdf2 { iterations: 1 }, crate::security::TlsSupport::Mutual)
+            .await
+            .unwrap();
         let password = Some(security.hash("secret".to_owned().into()).await.unwrap());
         let source = Source { method: "password".to_owned(), options: vec![] };
         change(&security, |directory| {
@@ -219,7 +209,7 @@ mod tests {
                 .try_for_each(|network| directory.add_source(&Names::All, network.parse().unwrap(), &source))
         })
         .await;
-        Logins::new(security, LoginLimits { checks_max: 1, failures_per_minute_max: 3 }).unwrap()
+        Logins::new(Default::default(), security, LoginLimits { checks_max: 1, failures_per_minute_max: 3 }).unwrap()
     }
 
     fn credentials(password: &str, peer: &str) -> Credentials {

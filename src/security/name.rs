@@ -10,7 +10,7 @@ const RESERVED: [&str; 5] = ["all", "any", "from", "on", "to"];
 pub(super) const PREFIXES: [&str; 2] = ["user/", "group/"];
 
 /// Puts a name into lower case, as Riak does: only letters of Latin-1 change.
-pub fn lower_case(name: &str) -> String {
+pub(crate) fn lower_case(name: &str) -> String {
     let lower_case = |letter| u8::try_from(letter).map_or(letter, |byte| char::from(latin_1::lower_case(byte)));
     name.chars().map(lower_case).collect()
 }

@@ -20,7 +20,7 @@ const HOPS_MAX: usize = 32;
 
 /// The networks of the proxies that may name their clients.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct TrustedProxies(pub(crate) Arc<[Network]>);
+pub struct TrustedProxies(pub(crate) Arc<[Network]>);
 
 /// The clients that the headers of a request name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -110,19 +110,7 @@ type Change<'a> = Box<dyn Fn(&mut Directory) -> Result<(), Refusal> + Send + 'a>
 
 impl Security {
     /// Reads the directory of a store. New passwords will be hashed with `algorithm`.
-    ///
-    /// # Errors
-    /// When it cannot be read.
-    pub async fn load(store: Arc<dyn StoreBase>, algorithm: Algorithm) -> Result<Self, SecurityError> {
-        Self::load_with_tls(store, algorithm, TlsSupport::Mutual).await
-    }
-
-    /// The same, on a server with this much of TLS.
-    pub(crate) async fn load_with_tls(
-        store: Arc<dyn StoreBase>,
-        algorithm: Algorithm,
-        tls: TlsSupport,
-    ) -> Result<Self, SecurityError> {
+    pub async fn load(store: Arc<dyn StoreBase>, algorithm: Algorithm, tls: TlsSupport) -> Result<Self, SecurityError> {
         // This comes before the read, so that no change is missed.
         let changes = store.record_changes();
         let (version, found) = read(&*store).await?;
@@ -415,7 +403,7 @@ mod tests {
     use crate::store::memory::MemoryStore;
 
     async fn load(store: &Arc<MemoryStore>) -> Result<Security, SecurityError> {
-        Security::load(store.clone(), Algorithm::Pbkdf2 { iterations: 1 }).await
+        Security::load(store.clone(), Algorithm::Pbkdf2 { iterations: 1 }, crate::security::TlsSupport::Mutual).await
     }
 
     fn audit() -> Audit {

@@ -7,12 +7,9 @@ use crate::domain::atomix::{Digest, MapEntry, MapKey, Numbers, Partition, Partit
 use crate::support::receipt::Receipt;
 
 pub(crate) use super::partition::PartitionEntry;
-pub use super::partition::PartitionState;
+pub(crate) use super::partition::PartitionState;
 
-#[doc(hidden)]
-pub use super::old_names::maps::*;
-#[doc(hidden)]
-pub use crate::domain::atomix::{Change, KeyPage, PageLimits};
+pub(crate) use crate::domain::atomix::{Change, KeyPage, PageLimits};
 
 /// A store that keeps Atomix maps.
 ///

@@ -51,24 +51,23 @@
 
 mod abilities;
 mod backoff;
-pub mod cassandra;
+pub(crate) mod cassandra;
 pub(crate) mod change_log;
 mod datacenter_report;
-pub mod embedded;
+pub(crate) mod embedded;
 mod encoding;
 pub(crate) mod expiry_queue;
 mod fence;
 mod grant;
 pub(crate) mod map_copies;
-pub mod maps;
-pub mod memory;
-mod old_names;
+pub(crate) mod maps;
+pub(crate) mod memory;
 pub(crate) mod pacing;
 mod partition;
 pub(crate) mod records;
 pub(crate) mod transactions;
 pub(crate) mod used_keys;
-pub mod write_budget;
+pub(crate) mod write_budget;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -100,12 +99,9 @@ pub(crate) use self::abilities::{
 };
 pub(crate) use self::backoff::Backoff;
 pub(crate) use self::fence::Fence;
-pub use self::grant::Grant;
+pub(crate) use self::grant::Grant;
 
-#[doc(hidden)]
-pub use self::old_names::root::*;
-#[doc(hidden)]
-pub use crate::support::{receipt::StoreError, telemetry::measure::DurableCounts};
+pub(crate) use crate::support::{receipt::StoreError, telemetry::measure::DurableCounts};
 
 /// The name of the record with users and permissions.
 pub(crate) const SECURITY_RECORD: &[u8] = records::SECURITY.as_bytes();
@@ -125,7 +121,7 @@ type TombstonePage = (Vec<(ObjectName, CausalContext)>, Option<Bytes>);
 type RegisterOf<'a> = &'a (dyn Fn(&BucketName) -> Option<CellKey> + Sync);
 
 /// The result of the asynchronous methods of a store.
-pub type StoreFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, StoreError>> + Send + 'a>>;
+pub(crate) type StoreFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, StoreError>> + Send + 'a>>;
 
 /// The demand of a request on a store that has replicas on other servers. A store with a single replica always meets
 /// it.
@@ -140,7 +136,7 @@ pub struct Demand {
 }
 
 /// Turns the cells that were read into the delta of a request, if it writes anything. The store calls it once.
-pub type Resolve<'a> = &'a mut (dyn FnMut(LiveCells) -> Option<Delta> + Send);
+pub(crate) type Resolve<'a> = &'a mut (dyn FnMut(LiveCells) -> Option<Delta> + Send);
 
 /// The common part of stores for objects and for maps: an identity, records, a budget for writes, and durability.
 pub trait StoreBase: Send + Sync + 'static {
@@ -204,9 +200,7 @@ pub trait StoreBase: Send + Sync + 'static {
         true
     }
 
-    /// What only some stores can do. This trait is frozen, so later abilities are there.
-    #[doc(hidden)]
-    #[expect(private_interfaces, reason = "it is no part of the public interface")]
+    /// What only some stores can do.
     fn abilities(&self) -> Abilities<'_> {
         Abilities::default()
     }
@@ -256,7 +250,6 @@ pub trait Store: StoreBase {
     ///
     /// # Errors
     /// When the store cannot flush.
-    #[doc(hidden)]
     fn pin_tables(&self) -> StoreFuture<'_, Option<Box<dyn Send>>> {
         Box::pin(std::future::ready(Ok(None)))
     }
@@ -449,8 +442,6 @@ pub trait Snapshot: Send {
     ///
     /// # Errors
     /// Those of [`next`](Self::next).
-    #[doc(hidden)]
-    #[expect(private_interfaces, reason = "it is no part of the public interface")]
     fn next_within<'a>(&'a mut self, _memory: &'a mut Allowance) -> StoreFuture<'a, Option<(ObjectName, OpenObject)>> {
         self.next()
     }
@@ -459,8 +450,6 @@ pub trait Snapshot: Send {
     ///
     /// # Errors
     /// Those of [`next`](Self::next).
-    #[doc(hidden)]
-    #[expect(private_interfaces, reason = "it is no part of the public interface")]
     fn next_with_deadline<'a>(
         &'a mut self,
         memory: &'a mut Allowance,
@@ -512,8 +501,6 @@ pub trait Snapshot: Send {
     ///
     /// # Errors
     /// When they cannot be read.
-    #[doc(hidden)]
-    #[expect(private_interfaces, reason = "it is no part of the public interface")]
     fn next_used_keys(&mut self) -> StoreFuture<'_, Vec<UsedKey>> {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
@@ -559,8 +546,6 @@ pub trait CellPages: Send {
     fn next(&mut self) -> StoreFuture<'_, Vec<Cell>>;
 
     /// Tells of large cells in the next page, so that the caller can get the memory for them first.
-    #[doc(hidden)]
-    #[expect(private_interfaces, reason = "it is no part of the public interface")]
     fn ahead(&self) -> Ahead {
         Ahead { bytes: 0 }
     }
@@ -570,7 +555,6 @@ pub trait CellPages: Send {
     ///
     /// # Errors
     /// When the cells cannot be read.
-    #[doc(hidden)]
     fn skip_to(&mut self, _field: &Path) -> Result<(), StoreError> {
         Ok(())
     }
@@ -580,7 +564,6 @@ pub trait CellPages: Send {
     ///
     /// # Errors
     /// When they cannot be read.
-    #[doc(hidden)]
     fn fold<'a>(
         &'a mut self,
         folder: &'a mut Folder<'_, dyn ValueSink + Send + '_>,

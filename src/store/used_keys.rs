@@ -10,7 +10,7 @@ use crate::domain::selection::Selection;
 use crate::support::receipt::Receipt;
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct KeyLimits {
+pub struct KeyLimits {
     pub(crate) retention: Duration,
     /// Beyond this [count](UsedKeys::count), new keys are refused.
     pub(crate) keys_max: usize,

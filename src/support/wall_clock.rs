@@ -99,9 +99,7 @@ pub(crate) fn resume(state: Option<&str>, is_same_boot: bool, last_use: Option<D
     *JUMPS.lock().unwrap_or_else(PoisonError::into_inner) = resumed;
     let lead = observe().lead();
     if !lead.is_zero() {
-        tracing::info!(
-            target: "ombak::wall_clock",
-            by = %shown(lead),
+        tracing::info!(by = %shown(lead),
             "the clock is ahead of the last known time, so expired data is kept for up to an hour"
         );
     }
@@ -282,7 +280,7 @@ impl Jumps {
         }
         if is_near(self.trusted_us) || is_near(self.origin_us) {
             if self.pending.take().is_some() || !is_near(self.origin_us) {
-                tracing::info!(target: "ombak::wall_clock", "the clock has been set back to its previous time");
+                tracing::info!("the clock has been set back to its previous time");
             }
             let lead_us = if is_near(self.trusted_us) { 0 } else { self.origin_us - self.trusted_us };
             self.origin_us = origin_us;
@@ -292,16 +290,14 @@ impl Jumps {
         let Some(first) = self.pending.filter(|first| is_near(first.origin_us)) else {
             let direction = if origin_us > self.origin_us { "forward" } else { "back" };
             let by = shown(distance(origin_us, self.origin_us));
-            tracing::warn!(
-                target: "ombak::wall_clock",
-                direction, %by,
+            tracing::warn!(direction, %by,
                 "the clock has jumped; requests for objects that can expire fail for up to 30 s"
             );
             self.pending = Some(reading);
             return;
         };
         if passed >= first.passed + DOUBT_TIME {
-            tracing::info!(target: "ombak::wall_clock", "the clock has kept its new time, which is used from now on");
+            tracing::info!("the clock has kept its new time, which is used from now on");
             *self = Self { trusted_us: self.trusted_us, followed_at: passed, ..Self::new(origin_us) };
         }
     }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use ombak::store::cassandra::schema::Schema;
-use ombak::store::cassandra::session::{ClusterOptions, Datacenters};
-use ombak::store::cassandra::{CassandraOptions, setup};
+use ombak::internals::store::cassandra::schema::Schema;
+use ombak::internals::store::cassandra::session::{ClusterOptions, Datacenters};
+use ombak::internals::store::cassandra::{CassandraOptions, setup};
 
 use crate::support::cluster_env;
 

@@ -4,22 +4,23 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use ombak::domain::dot::Time;
-use ombak::domain::key::DEFAULT_TYPE;
-use ombak::store::cassandra::database::{
+use ombak::internals::domain::dot::Time;
+use ombak::internals::domain::key::DEFAULT_TYPE;
+use ombak::internals::store::cassandra::database::{
     Answer, Bookmark, ClockReading, Consistency, Database, Mutation, Page, Part, Partition, Query, Slot, Table,
 };
-use ombak::store::cassandra::session::CassandraSession;
-use ombak::store::cassandra::{CassandraOptions, CassandraStore, Clock, setup};
+use ombak::internals::store::cassandra::session::CassandraSession;
+use ombak::internals::store::cassandra::{CassandraOptions, CassandraStore, Clock, setup};
 use tokio::runtime::Runtime;
 use tokio::sync::{Mutex, MutexGuard};
 
 use crate::cluster::{cluster_options, create_tables};
+use crate::support::{sized, wait_until};
 
-#[path = "../core/store/contract.rs"]
+#[path = "../../src/tests/store/contract.rs"]
 #[allow(dead_code, reason = "some functions are for stores with one writer")]
 mod every_store;
-#[path = "../core/store/support.rs"]
+#[path = "../../src/tests/store/support.rs"]
 #[allow(dead_code, reason = "other stores need the rest")]
 mod support;
 

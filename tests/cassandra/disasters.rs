@@ -8,11 +8,11 @@ use std::sync::atomic::Ordering;
 use std::thread::sleep;
 use std::time::Duration;
 
-use ombak::domain::context::{CausalContext, ObjectIdentity};
-use ombak::domain::dot::ActorId;
-use ombak::domain::key::{BucketName, ObjectName};
-use ombak::message::generated::DtUpdateReq;
-use ombak::message::{Reply, Request};
+use ombak::internals::domain::context::{CausalContext, ObjectIdentity};
+use ombak::internals::domain::dot::ActorId;
+use ombak::internals::domain::key::{BucketName, ObjectName};
+use ombak::internals::message::generated::DtUpdateReq;
+use ombak::internals::message::{Reply, Request};
 
 use crate::history;
 use crate::load::Load;

@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fastrand::Rng;
-use ombak::message::generated::map_field::MapFieldType;
-use ombak::message::generated::rpb_index_req::IndexQueryType;
-use ombak::message::generated::*;
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::map_field::MapFieldType;
+use ombak::internals::message::generated::rpb_index_req::IndexQueryType;
+use ombak::internals::message::generated::*;
+use ombak::internals::message::{Reply, Request};
 use openssl::ssl::{SslConnector, SslMethod, SslStream, SslVerifyMode};
 
 use crate::requests::*;

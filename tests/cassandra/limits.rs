@@ -4,7 +4,7 @@
 use std::time::Instant;
 
 use bytes::Bytes;
-use ombak::message::{Reply, Request};
+use ombak::internals::message::{Reply, Request};
 
 use crate::large::{bucket_query, buckets, change, keys, members, names_in};
 use crate::requests::{delete, fetch, put, update, update_with};

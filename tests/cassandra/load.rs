@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::{JoinHandle, sleep};
 use std::time::{Duration, Instant};
 
-use ombak::message::{Reply, Request};
+use ombak::internals::message::{Reply, Request};
 
 use crate::history::{Act, Call, Kind, Mark, Outcome, Place};
 use crate::marks::{Objects, Shape, found};

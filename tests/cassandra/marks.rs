@@ -1,8 +1,8 @@
 //! The requests that leave and read the marks of [`crate::history`].
 
 use bytes::Bytes;
-use ombak::message::generated::{RpbIndexReq, RpbPair};
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::{RpbIndexReq, RpbPair};
+use ombak::internals::message::{Reply, Request};
 
 use crate::history::{DIGITS, Kind, Mark, Place};
 use crate::requests::*;

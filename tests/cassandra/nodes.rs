@@ -16,7 +16,7 @@ use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use ombak::message::{Reply, Request};
+use ombak::internals::message::{Reply, Request};
 
 use crate::dumps::done;
 use crate::large::{change, members};

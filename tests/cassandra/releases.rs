@@ -6,7 +6,7 @@ mod deployment;
 use std::process::Command;
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use ombak::store::cassandra::session::{ClusterOptions, connect};
+use ombak::internals::store::cassandra::session::{ClusterOptions, connect};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 

@@ -4,8 +4,8 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Command, Output};
 
-use ombak::message::{Reply, Request};
-use ombak::store::cassandra::session::connect;
+use ombak::internals::message::{Reply, Request};
+use ombak::internals::store::cassandra::session::connect;
 use sha2::{Digest, Sha256};
 use tempfile::TempDir;
 

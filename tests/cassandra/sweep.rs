@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use ombak::message::generated::RpbPair;
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::RpbPair;
+use ombak::internals::message::{Reply, Request};
 
 use crate::requests::{get, put};
 use crate::support::{Server, text};

@@ -2,7 +2,7 @@
 
 use std::thread::scope;
 
-use ombak::message::Reply;
+use ombak::internals::message::Reply;
 
 use crate::indexing::{ALL, INDEX, attach, check_consistent_rounds, create, delete, found, reach, write};
 use crate::requests::{allow_siblings, get, put};

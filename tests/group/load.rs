@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use ombak::grpc::generated::atomix::pb::map::map_service_client::MapServiceClient;
-use ombak::grpc::generated::atomix::pb::map::{GetRequest, PutRequest, RemoveRequest, Value};
+use ombak::internals::grpc::generated::atomix::pb::map::map_service_client::MapServiceClient;
+use ombak::internals::grpc::generated::atomix::pb::map::{GetRequest, PutRequest, RemoveRequest, Value};
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
 use tonic::metadata::MetadataMap;

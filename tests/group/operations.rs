@@ -6,10 +6,10 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use ombak::grpc::generated::atomix::cluster::JoinClusterRequest;
-use ombak::grpc::generated::atomix::cluster::cluster_service_client::ClusterServiceClient;
-use ombak::grpc::generated::atomix::partition::JoinPartitionGroupRequest;
-use ombak::grpc::generated::atomix::partition::partition_service_client::PartitionServiceClient;
+use ombak::internals::grpc::generated::atomix::cluster::JoinClusterRequest;
+use ombak::internals::grpc::generated::atomix::cluster::cluster_service_client::ClusterServiceClient;
+use ombak::internals::grpc::generated::atomix::partition::JoinPartitionGroupRequest;
+use ombak::internals::grpc::generated::atomix::partition::partition_service_client::PartitionServiceClient;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value as Json;
 use tokio::time::timeout;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use ombak::grpc::generated::atomix::cluster::JoinClusterRequest;
-use ombak::grpc::generated::atomix::cluster::cluster_service_client::ClusterServiceClient;
-use ombak::grpc::generated::atomix::partition::JoinPartitionGroupRequest;
-use ombak::grpc::generated::atomix::partition::partition_service_client::PartitionServiceClient;
+use ombak::internals::grpc::generated::atomix::cluster::JoinClusterRequest;
+use ombak::internals::grpc::generated::atomix::cluster::cluster_service_client::ClusterServiceClient;
+use ombak::internals::grpc::generated::atomix::partition::JoinPartitionGroupRequest;
+use ombak::internals::grpc::generated::atomix::partition::partition_service_client::PartitionServiceClient;
 use serde_json::json;
 use tokio::time::timeout;
 

@@ -1,8 +1,6 @@
 //! Generates the tables of `commands.md` from the definitions of the commands.
 
-use clap::{Arg, ArgAction, Command, CommandFactory, Subcommand};
-use ombak::cli::Cli;
-use ombak::maintenance::MaintenanceCommand;
+use clap::{Arg, ArgAction, Command};
 
 use super::generated::{Row, check_page};
 
@@ -13,7 +11,7 @@ const SHARED_OPTIONS: [(&str, &[&str]); 2] = [
 ];
 
 fn program() -> Command {
-    let mut program = ombak::program::definition().disable_help_subcommand(true);
+    let mut program = ombak::internals::program::definition().disable_help_subcommand(true);
     program.build();
     program
 }
@@ -81,16 +79,4 @@ fn the_reference_is_up_to_date() {
     rows.extend(descendants(&program).into_iter().filter(|command| !command.has_subcommands()).map(command_row));
     rows.push(update_operations(&program));
     check_page("docs/reference/commands.md", &rows);
-}
-
-/// A program that was written against 0.2.0 joins the public enums, which have no help of their own.
-#[test]
-fn the_released_enums_show_the_help_of_the_program() {
-    let (program, released) = (program(), ombak::cli::program(MaintenanceCommand::augment_subcommands));
-    assert_eq!(released.get_subcommands().count(), 32);
-    assert_eq!(released.get_about(), program.get_about());
-    let about = |command: &Command| [command.get_about(), command.get_long_about()].map(|text| text.cloned());
-    for command in released.get_subcommands().chain(Cli::command().get_subcommands()) {
-        assert_eq!(about(command), about(program.find_subcommand(command.get_name()).unwrap()));
-    }
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use ombak::config::{Settings, Sources};
+use ombak::internals::config::{Settings, Sources};
+use ombak::internals::telemetry::metrics;
 use ombak::server::TestServer;
-use ombak::telemetry::metrics;
 use serde_json::Value;
 
 use super::generated::{Row, check_page};
@@ -18,7 +18,7 @@ fn code_list<'a>(names: impl Iterator<Item = &'a str>) -> String {
 
 #[test]
 fn every_configuration_key_is_documented_with_its_default_and_its_meaning() {
-    let shown = Settings::load(&Sources::default()).unwrap().to_toml();
+    let shown = Settings::load(&Sources::default()).unwrap().to_toml(false);
     let mut defaults = BTreeMap::new();
     let mut section = String::new();
     for line in shown.lines().filter(|line| !line.starts_with('#')) {
@@ -29,7 +29,7 @@ fn every_configuration_key_is_documented_with_its_default_and_its_meaning() {
         }
     }
     let mut rows = Vec::new();
-    for (key, meaning) in Settings::key_docs() {
+    for (key, meaning) in ombak::internals::config::key_docs() {
         let name = format!("`{key}`");
         let default = match key {
             "cassandra_conditional" => "from the keyspace".to_owned(),

@@ -74,8 +74,7 @@ pub fn library() -> &'static BTreeMap<Vec<String>, Module> {
 
 fn read_library() -> BTreeMap<Vec<String>, Module> {
     let is_read = |file: &PathBuf| {
-        !["src/lib.rs", "src/compat"].iter().chain(&PROGRAM).any(|own| file.starts_with(own))
-            && !file.ends_with("old_names.rs")
+        !["src/lib.rs", "src/internals.rs"].iter().chain(&PROGRAM).any(|own| file.starts_with(own))
             && !is_test_file(file)
     };
     let modules = files(Path::new("src"), "rs").into_iter().filter(is_read).map(module);

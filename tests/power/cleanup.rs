@@ -1,7 +1,7 @@
 //! Power failures while a set with many scattered tombstones is copied to a new id.
 
 use fastrand::Rng;
-use ombak::message::Reply;
+use ombak::internals::message::Reply;
 use tempfile::TempDir;
 
 use crate::disk::Disk;

@@ -8,7 +8,7 @@ use std::sync::{Mutex, mpsc};
 use std::thread;
 
 use fastrand::Rng;
-use ombak::message::Reply;
+use ombak::internals::message::Reply;
 
 use crate::disk::Disk;
 use crate::journal::{Journal, Record, build_library};

@@ -9,10 +9,10 @@ use std::process::{Command, Output};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
-use ombak::domain::context::{CausalContext, ObjectIdentity};
-use ombak::domain::dot::ActorId;
-use ombak::domain::key::{BucketName, ObjectName};
-use ombak::message::Reply;
+use ombak::internals::domain::context::{CausalContext, ObjectIdentity};
+use ombak::internals::domain::dot::ActorId;
+use ombak::internals::domain::key::{BucketName, ObjectName};
+use ombak::internals::message::Reply;
 use serde_json::Value as Json;
 use tempfile::TempDir;
 

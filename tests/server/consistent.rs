@@ -4,8 +4,8 @@ use std::io::{Read, Write};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
-use ombak::message::generated::*;
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::*;
+use ombak::internals::message::{Reply, Request};
 
 use crate::requests::{counter, fetch, update};
 use crate::support::{Connection, Server, cluster_env, sized, text};

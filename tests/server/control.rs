@@ -6,20 +6,26 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
 
-use ombak::config::Config;
-use ombak::control::*;
-use ombak::domain::dot::ActorId;
-use ombak::engine::atomix::Maps;
-use ombak::engine::{Engine, EngineOptions};
-use ombak::security::{Algorithm, Security};
-use ombak::server::options::{engine_options, map_options};
-use ombak::store::memory::MemoryStore;
-use ombak::telemetry::report::Report;
+use ombak::internals::config::Config;
+use ombak::internals::control::{
+    Admin, BucketTypeEntry, BucketTypeState, ControlError, ControlReply, ControlRequest, ControlServer,
+    LINE_SIZE_BYTES_MAX, MapAdmin, SOCKET_NAME, StandbyFeeder, StandbyProgress, StandbyRequest, send,
+};
+use ombak::internals::domain::dot::ActorId;
+use ombak::internals::engine::atomix::Maps;
+use ombak::internals::engine::{Engine, EngineOptions};
+use ombak::internals::riak::PropsProblem;
+use ombak::internals::security::{Algorithm, Security};
+use ombak::internals::server::options::{engine_options, map_options};
+use ombak::internals::store::memory::MemoryStore;
+use ombak::internals::telemetry::report::Report;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+
+use crate::in_process::request;
 
 static END_OF_FEED: Notify = Notify::const_new();
 
@@ -46,11 +52,12 @@ async fn start(data_dir: &Path) -> (JoinHandle<()>, CancellationToken) {
     let store = Arc::new(MemoryStore::new(ActorId(1)));
     let options = EngineOptions { create_default_types: false, ..engine_options(&config) };
     let engine = Engine::start(store.clone(), options).await.unwrap();
-    let security = Security::load(store.clone(), Algorithm::PBKDF2).await.unwrap();
+    let security =
+        Security::load(store.clone(), Algorithm::PBKDF2, ombak::internals::security::TlsSupport::Mutual).await.unwrap();
     let maps = Maps::start(store, map_options(&config)).await.unwrap();
     let maps = Some(MapAdmin { maps, standbys: Box::new(ShortFeed) });
     let (node_name, started) = ("n".into(), Instant::now());
-    let admin = Admin { engine, maps, security, node_name, started, doors: Vec::new(), report: Report::default() };
+    let admin = Admin { engine, maps, security, node_name, started, listeners: Vec::new(), report: Report::default() };
     let shutdown = CancellationToken::new();
     let served = ControlServer::bind(data_dir).unwrap().serve(Arc::new(admin), shutdown.clone());
     (tokio::spawn(served), shutdown)
@@ -148,7 +155,7 @@ async fn a_feed_is_told_about_until_it_ends() {
     let dir = tempfile::tempdir().unwrap();
     let (_served, _shutdown) = start(dir.path()).await;
     let standby = StandbyRequest { to: "h:1".to_owned(), ..StandbyRequest::default() };
-    let mut replies = request_stream(dir.path(), &ControlRequest::MapBackup { standby }).await.unwrap();
+    let mut replies = send(dir.path(), &ControlRequest::MapBackup { standby }).await.unwrap();
     let progress = StandbyProgress { keys: 7, ..StandbyProgress::default() };
     assert_eq!(replies.next().await.unwrap(), ControlReply::MapBackup { progress });
     END_OF_FEED.notify_one();

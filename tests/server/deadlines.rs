@@ -1,9 +1,9 @@
-//! Deadlines of single objects, on the store that the environment selects. `tests/core/store/expiry.rs` tests them with a
+//! Deadlines of single objects, on the store that the environment selects. `src/tests/store/expiry.rs` tests them with a
 //! simulated clock.
 
 use std::time::{Duration, SystemTime};
 
-use ombak::message::Reply;
+use ombak::internals::message::Reply;
 use serde_json::{Value as Json, json};
 
 use crate::requests::{fetch, get, in_register, map, update};

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::{Instant, SystemTime};
 
-use ombak::message::generated::map_field::MapFieldType;
-use ombak::message::generated::rpb_index_req::IndexQueryType;
-use ombak::message::generated::{MapEntry, RpbIndexReq, RpbPair};
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::map_field::MapFieldType;
+use ombak::internals::message::generated::rpb_index_req::IndexQueryType;
+use ombak::internals::message::generated::{MapEntry, RpbIndexReq, RpbPair};
+use ombak::internals::message::{Reply, Request};
 
 use crate::requests::*;
 pub use crate::support::stop;

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 use bytes::Bytes;
-use ombak::message::generated::{RpbContent, RpbLink, RpbPair};
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::{RpbContent, RpbLink, RpbPair};
+use ombak::internals::message::{Reply, Request};
 
 use crate::requests::*;
 use crate::support::{Connection, Server, http_get, ombak, serve, text};

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use fastrand::Rng;
-use ombak::message::generated::RpbPair;
-use ombak::message::generated::map_field::MapFieldType;
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::RpbPair;
+use ombak::internals::message::generated::map_field::MapFieldType;
+use ombak::internals::message::{Reply, Request};
 
 use crate::dumps::done;
 use crate::requests::*;

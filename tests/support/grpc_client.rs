@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use ombak::domain::atomix::fnv1a_32;
-use ombak::grpc::generated::atomix::pb::headers::{RequestHeader, ResponseStatus};
-use ombak::grpc::generated::atomix::pb::map::map_service_client::MapServiceClient;
-use ombak::grpc::generated::atomix::pb::map::{
+use ombak::internals::domain::atomix::fnv1a_32;
+use ombak::internals::grpc::generated::atomix::pb::headers::{RequestHeader, ResponseStatus};
+use ombak::internals::grpc::generated::atomix::pb::map::map_service_client::MapServiceClient;
+use ombak::internals::grpc::generated::atomix::pb::map::{
     BackupRequest, BackupResponse, Digest, Entry, GetRequest, PutRequest, RemoveRequest, Value,
 };
-use ombak::grpc::generated::atomix::primitive::PrimitiveId;
-use ombak::grpc::generated::atomix::protocol::ProtocolId;
-use ombak::grpc::generated::ombak::standby::standby_service_client::StandbyServiceClient;
-use ombak::grpc::generated::ombak::standby::{KeyDigest, ListDigestsRequest};
+use ombak::internals::grpc::generated::atomix::primitive::PrimitiveId;
+use ombak::internals::grpc::generated::atomix::protocol::ProtocolId;
+use ombak::internals::grpc::generated::ombak::standby::standby_service_client::StandbyServiceClient;
+use ombak::internals::grpc::generated::ombak::standby::{KeyDigest, ListDigestsRequest};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;

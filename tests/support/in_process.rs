@@ -9,21 +9,24 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
-use ombak::config::Config;
-use ombak::domain::dot::ActorId;
-use ombak::door::{Accepting, Budget, Door, Listener};
-use ombak::engine::{Engine, EngineOptions};
-use ombak::mapreduce::MapReduceOptions;
-use ombak::message::map_op::MapOpLayoutOption;
-use ombak::riak::{IndexQueries, Listings};
-use ombak::security::{Algorithm, Audit, Directory, LoginLimits, Logins, Names, RoleChange, Security, Source};
-use ombak::service::{Service, ServiceOptions};
-use ombak::session::{self, SessionOptions};
-use ombak::store::StoreBase;
-use ombak::store::embedded::{Disk, EmbeddedOptions, EmbeddedStore};
-use ombak::store::memory::MemoryStore;
-use ombak::telemetry::measure::Value;
-use ombak::tls::Entrance;
+use ombak::internals::config::Config;
+use ombak::internals::control::{ControlError, ControlReply, ControlRequest, ask};
+use ombak::internals::domain::dot::ActorId;
+use ombak::internals::engine::{Engine, EngineOptions};
+use ombak::internals::mapreduce::MapReduceOptions;
+use ombak::internals::message::map_op::MapOpLayoutOption;
+use ombak::internals::net::{Accepting, Budget, Listener, Protocol};
+use ombak::internals::riak::{IndexQueries, Listings};
+use ombak::internals::security::{
+    Algorithm, Audit, Directory, LoginLimits, Logins, Names, RoleChange, Security, Source,
+};
+use ombak::internals::service::{Service, ServiceOptions};
+use ombak::internals::session::{self, SessionOptions};
+use ombak::internals::store::StoreBase;
+use ombak::internals::store::embedded::{Disk, EmbeddedOptions, EmbeddedStore};
+use ombak::internals::store::memory::MemoryStore;
+use ombak::internals::telemetry::measure::Value;
+use ombak::internals::tls::Entrance;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
@@ -126,7 +129,7 @@ impl InProcess {
         let listener = async {
             let engine = Engine::start(store.clone(), engine_options(config)).await.unwrap();
             let keepalive = Duration::from_millis(config.keepalive_ms.into());
-            let listener = Listener::bind(Door::Pbc, "127.0.0.1:0", Some(keepalive)).await.unwrap();
+            let listener = Listener::bind(Protocol::Pbc, "127.0.0.1:0", Some(keepalive)).await.unwrap();
             (listener, engine)
         };
         let (listener, engine) = runtime.block_on(listener);
@@ -198,7 +201,13 @@ pub async fn service(config: &Config) -> Service {
 /// permissions.
 pub async fn guarded_service(config: &Config) -> Service {
     let algorithm = Algorithm::Pbkdf2 { iterations: 1 };
-    let security = Security::load(Arc::new(MemoryStore::new(ActorId(7))), algorithm).await.unwrap();
+    let security = Security::load(
+        Arc::new(MemoryStore::new(ActorId(7))),
+        algorithm,
+        ombak::internals::security::TlsSupport::Mutual,
+    )
+    .await
+    .unwrap();
     let password = Some(security.hash("secret".to_owned().into()).await.unwrap());
     let source = Source { method: "password".to_owned(), options: vec![] };
     let change = |directory: &mut Directory| {
@@ -208,7 +217,7 @@ pub async fn guarded_service(config: &Config) -> Service {
     };
     security.change(Audit { by: "a test".to_owned(), command: "a change".to_owned() }, change).await.unwrap();
     let limits = LoginLimits { checks_max: 1, failures_per_minute_max: 60 };
-    service(config).await.guarded_by(Logins::new(security, limits).unwrap())
+    service(config).await.guarded_by(Logins::new(Default::default(), security, limits).unwrap())
 }
 
 fn engine_options(config: &Config) -> EngineOptions {
@@ -241,4 +250,9 @@ pub fn session_options(config: &Config) -> SessionOptions {
         slow_request: None,
         access_log: false,
     }
+}
+
+/// Sends a request to the control socket of a data directory.
+pub async fn request(data_dir: &std::path::Path, request: &ControlRequest) -> Result<ControlReply, ControlError> {
+    ask(data_dir, request).await
 }

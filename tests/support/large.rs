@@ -1,8 +1,8 @@
 //! Requests for tests of large sets and long listings. They use the bucket `b`.
 
 use bytes::Bytes;
-use ombak::message::generated::{DtOp, RpbIndexReq, RpbListBucketsReq, RpbListKeysReq, SetOp};
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::{DtOp, RpbIndexReq, RpbListBucketsReq, RpbListKeysReq, SetOp};
+use ombak::internals::message::{Reply, Request};
 
 /// Members of at least eight bytes.
 pub fn members(numbers: std::ops::Range<usize>, bytes: usize) -> Vec<Bytes> {

@@ -9,10 +9,10 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
 use bytes::Bytes;
-use ombak::message::generated::{
+use ombak::internals::message::generated::{
     MapEntry, RpbBucketProps, RpbContent, RpbGetBucketReq, RpbIndexReq, RpbPair, RpbPutReq, RpbSetBucketReq,
 };
-use ombak::message::{Reply, Request};
+use ombak::internals::message::{Reply, Request};
 
 use crate::requests::*;
 use crate::support::{Connection, frame, text};

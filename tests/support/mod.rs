@@ -12,16 +12,13 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::sync::mpsc::RecvTimeoutError;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use ombak::message::{Reply, Request};
+use ombak::internals::message::{Reply, Request};
 use tempfile::TempDir;
 
 #[allow(unused_imports, reason = "each test binary uses its part")]
 pub use self::{host::*, sizes::*, wait::*};
-
-/// After this time, a server that does not answer fails the test.
-pub const PATIENCE: Duration = Duration::from_secs(60);
 
 pub const AMBIGUOUS: &str = "ambiguous MapOp";
 pub const FEW_FILES: &str = "fewer connections are served";

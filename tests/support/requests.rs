@@ -4,11 +4,11 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use ombak::message::Request;
-use ombak::message::generated::map_field::MapFieldType;
-use ombak::message::generated::map_update::FlagOp;
-use ombak::message::generated::*;
-use ombak::message::map_op::MapOp;
+use ombak::internals::message::Request;
+use ombak::internals::message::generated::map_field::MapFieldType;
+use ombak::internals::message::generated::map_update::FlagOp;
+use ombak::internals::message::generated::*;
+use ombak::internals::message::map_op::MapOp;
 
 fn some(text: &(impl AsRef<[u8]> + ?Sized)) -> Option<Bytes> {
     Some(Bytes::copy_from_slice(text.as_ref()))

@@ -1,10 +1,10 @@
 //! The service of Riak's protocol without a network, for tests and benches.
 
-use ombak::door::{Caller, Door};
-use ombak::mapreduce::MapReduceOptions;
-use ombak::message::map_op::MapOpLayoutOption;
-use ombak::riak::{IndexQueries, Listings};
-use ombak::service::{ClientState, ServiceOptions};
+use ombak::internals::mapreduce::MapReduceOptions;
+use ombak::internals::message::map_op::MapOpLayoutOption;
+use ombak::internals::net::{Caller, Protocol};
+use ombak::internals::riak::{IndexQueries, Listings};
+use ombak::internals::service::{ClientState, ServiceOptions};
 
 pub fn options() -> ServiceOptions {
     ServiceOptions {
@@ -24,5 +24,5 @@ pub fn options() -> ServiceOptions {
 
 /// The state of a client that has not logged in.
 pub fn client() -> ClientState {
-    ClientState::new(Caller { door: Door::Pbc, peer: None })
+    ClientState::new(Caller { protocol: Protocol::Pbc, peer: None })
 }

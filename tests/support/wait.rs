@@ -3,7 +3,8 @@
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
-use super::PATIENCE;
+/// After this time, a server that does not answer fails the test.
+pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The result of checking a condition once. `true`, `Some` and `Ok` end the wait.
 pub trait Check {

@@ -6,14 +6,16 @@ use std::path::Path as DirPath;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ombak::domain::cell::{FieldKind, FieldName, Path};
-use ombak::domain::datatype::value::{Value, ValueBuilder};
-use ombak::domain::datatype::{DataType, FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation};
-use ombak::domain::dot::ActorId;
-use ombak::domain::key::{BucketName, ObjectName};
-use ombak::engine::{Engine, EngineError, EngineOptions, ReadOptions, Update, WriteOptions};
-use ombak::receipt::Receipt;
-use ombak::store::embedded::{EmbeddedOptions, EmbeddedStore, RowCounts, RowLimits};
+use ombak::internals::domain::cell::{FieldKind, FieldName, Path};
+use ombak::internals::domain::datatype::value::{Value, ValueBuilder};
+use ombak::internals::domain::datatype::{
+    DataType, FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation,
+};
+use ombak::internals::domain::dot::ActorId;
+use ombak::internals::domain::key::{BucketName, ObjectName};
+use ombak::internals::engine::{Engine, EngineError, EngineOptions, ReadOptions, Update, WriteOptions};
+use ombak::internals::receipt::Receipt;
+use ombak::internals::store::embedded::{EmbeddedOptions, EmbeddedStore, RowCounts, RowLimits};
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
@@ -42,7 +44,9 @@ impl Workbench {
     pub fn try_update(&self, name: &ObjectName, operation: Operation) -> Result<(), EngineError> {
         let bucket = self.engine.data_type_bucket(&name.bucket).unwrap();
         let update = Update { operation, context: None, options: WriteOptions::default() };
-        self.runtime.block_on(self.engine.update(name, &bucket, update, None, &mut Receipt::default())).map(|_| ())
+        self.runtime
+            .block_on(self.engine.update(name, &bucket, update, &Default::default(), None, &mut Receipt::default()))
+            .map(|_| ())
     }
 
     /// Updates several objects at the same time. The updates of each object follow each other.
@@ -51,7 +55,11 @@ impl Workbench {
             let bucket = engine.data_type_bucket(&name.bucket).unwrap();
             for operation in operations {
                 let update = Update { operation, context: None, options: WriteOptions::default() };
-                engine.update(&name, &bucket, update, None, &mut Receipt::default()).await.unwrap();
+                engine
+                    .update(&name, &bucket, update, &Default::default(), None, &mut Receipt::default())
+                    .await
+                    .map(drop)
+                    .unwrap();
             }
         };
         self.runtime.block_on(async {

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use clap::Command;
-use ombak::grpc::generated::FILE_DESCRIPTORS;
-use ombak::message::code::{Code, Direction};
+use ombak::internals::grpc::generated::FILE_DESCRIPTORS;
+use ombak::internals::message::code::{Code, Direction};
 use prost::Message;
 use prost_types::FileDescriptorSet;
 
@@ -79,7 +79,7 @@ fn v1_routes() -> Vec<String> {
 
 #[test]
 fn every_command_and_route_is_an_activity_or_an_exception() {
-    let commands = commands(&ombak::program::definition(), "ombak");
+    let commands = commands(&ombak::internals::program::definition(), "ombak");
     let offered = [commands, pbc_requests(), grpc_methods(), riak_routes(), v1_routes()].concat();
     let lists = ACTIVITIES.iter().map(|activity| activity.uses).chain(EXCEPTIONS.map(|(_, names)| names));
     let lists = lists.chain([crate::failover::USES]);

@@ -10,7 +10,7 @@ use super::call::call;
 use super::outcome::FAILED;
 use super::props::{read_props, server_warning};
 use super::{CliError, Outcome};
-use crate::admin::control::{self, BucketTypeEntry, BucketTypeState, ControlReply, PropsProblem, Request};
+use crate::admin::control::{self, BucketTypeEntry, BucketTypeState, ControlReply, ControlRequest, PropsProblem};
 use crate::domain::printable::line;
 
 #[derive(Debug, Clone, Subcommand)]
@@ -21,7 +21,7 @@ Examples:
   ombak bucket-type status carts
   ombak bucket-type update carts '{\"props\": {\"n_val\": 1}}'
   ombak bucket-type list")]
-pub enum BucketTypeCommand {
+pub(crate) enum BucketTypeCommand {
     /// Create a bucket type. This replaces any predefined or inactive type that has the same name
     #[command(override_usage = "ombak bucket-type create NAME ['{\"props\":{…}}']")]
     Create {
@@ -81,17 +81,17 @@ pub(super) async fn run_without(
         BucketTypeCommand::Create { name, props_json } => {
             // As in Riak, an empty argument means no properties.
             let props_json = props_json.filter(|json| !json.is_empty()).map(read).transpose()?;
-            Request::BucketTypeCreate { name, props_json }
+            ControlRequest::BucketTypeCreate { name, props_json }
         }
-        BucketTypeCommand::Activate { name } => Request::BucketTypeActivate { name },
+        BucketTypeCommand::Activate { name } => ControlRequest::BucketTypeActivate { name },
         BucketTypeCommand::Update { name, props_json } => {
-            Request::BucketTypeUpdate { name, props_json: read(props_json)? }
+            ControlRequest::BucketTypeUpdate { name, props_json: read(props_json)? }
         }
         BucketTypeCommand::Status { name, json: true } => {
-            return Ok(Outcome::json(&call(data_dir, &Request::TypeProps { name }).await?));
+            return Ok(Outcome::json(&call(data_dir, &ControlRequest::TypeProps { name }).await?));
         }
-        BucketTypeCommand::Status { name, json: false } => Request::BucketTypeStatus { name },
-        BucketTypeCommand::List { .. } => Request::BucketTypeList,
+        BucketTypeCommand::Status { name, json: false } => ControlRequest::BucketTypeStatus { name },
+        BucketTypeCommand::List { .. } => ControlRequest::BucketTypeList,
     };
     let mut reply = control::ask(data_dir, &request).await?;
     match (command, &mut reply) {

@@ -6,9 +6,9 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::CliError;
-use crate::admin::control::{self, CallReply, Request};
+use crate::admin::control::{self, CallReply, ControlRequest};
 
-pub(crate) async fn call<T: DeserializeOwned>(data_dir: &Path, request: &Request) -> Result<T, CliError> {
+pub(crate) async fn call<T: DeserializeOwned>(data_dir: &Path, request: &ControlRequest) -> Result<T, CliError> {
     result(control::ask(data_dir, request).await?)
 }
 

@@ -8,7 +8,7 @@ use crate::support::sorting::CollectTree;
 
 /// A command for a cluster.
 #[derive(Debug, Subcommand)]
-pub enum CassandraCommand {
+pub(crate) enum CassandraCommand {
     /// Create Ombak's tables, or print the CQL statements that create them
     Schema(SchemaArgs),
     /// List the actor slots and their leases, or retire a slot
@@ -24,7 +24,7 @@ pub enum CassandraCommand {
 
 /// The arguments of `ombak cassandra slots`.
 #[derive(Debug, Args)]
-pub struct SlotsArgs {
+pub(crate) struct SlotsArgs {
     /// Permanently retire this slot in the local datacenter. If a server holds the slot, that server switches to
     /// another slot
     #[arg(long, value_name = "SLOT", conflicts_with = "json")]
@@ -36,7 +36,7 @@ pub struct SlotsArgs {
 
 /// The arguments of `ombak cassandra check`.
 #[derive(Debug, Args)]
-pub struct CheckArgs {
+pub(crate) struct CheckArgs {
     /// Print JSON
     #[arg(long)]
     pub json: bool,
@@ -48,7 +48,7 @@ pub struct CheckArgs {
 Examples:
   ombak cassandra schema --apply
   ombak cassandra schema --print --for cassandra-4 | cqlsh 10.0.0.1")]
-pub struct SchemaArgs {
+pub(crate) struct SchemaArgs {
     /// Create the keyspace and tables if they are missing, and store the settings that all servers share. The
     /// configured Cassandra user needs permission to create keyspaces and tables
     #[arg(long)]
@@ -63,7 +63,7 @@ pub struct SchemaArgs {
 
 /// A database whose tables have their own options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum DatabaseArg {
+pub(crate) enum DatabaseArg {
     /// Cassandra 4.1
     #[value(name = "cassandra-4")]
     Cassandra4,
@@ -76,7 +76,7 @@ pub enum DatabaseArg {
 
 /// A slot for `ombak cassandra slots`.
 #[derive(Debug, Serialize)]
-pub struct SlotLine {
+pub(crate) struct SlotLine {
     /// Its datacenter.
     pub datacenter: String,
     /// Its number there.
@@ -90,7 +90,7 @@ pub struct SlotLine {
 }
 
 /// Prints slots.
-pub fn print_slots(slots: &[SlotLine], as_json: bool) -> Outcome {
+pub(crate) fn print_slots(slots: &[SlotLine], as_json: bool) -> Outcome {
     if as_json {
         return Outcome::json(&serde_json::json!(slots));
     }
@@ -107,7 +107,7 @@ pub fn print_slots(slots: &[SlotLine], as_json: bool) -> Outcome {
 }
 
 /// Prints the counts of a check with their names.
-pub fn print_check(counts: &[(&str, u64)], as_json: bool) -> Outcome {
+pub(crate) fn print_check(counts: &[(&str, u64)], as_json: bool) -> Outcome {
     if as_json {
         let counts: serde_json::Map<_, _> =
             counts.iter().map(|(what, count)| (what.replace(' ', "_"), (*count).into())).collect_tree();

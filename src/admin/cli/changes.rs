@@ -19,7 +19,7 @@ use super::http_client::{Break, HttpClient, PAUSE};
 use super::output::{escaped, warn, write};
 use super::target::BucketArgs;
 use super::{CliError, Outcome};
-use crate::admin::config::Effective;
+use crate::admin::config::Settings;
 use crate::api::json::raw::Raw;
 use crate::api::json::url_name::segment;
 use crate::domain::feed::Token;
@@ -68,8 +68,8 @@ pub(crate) struct ChangesArgs {
     server: ServerArgs,
 }
 
-pub(crate) async fn run(args: &ChangesArgs, effective: &Effective) -> Result<Outcome, CliError> {
-    let (name, server) = (args.bucket.name()?, args.server.http_server(effective).await?);
+pub(crate) async fn run(args: &ChangesArgs, settings: &Settings) -> Result<Outcome, CliError> {
+    let (name, server) = (args.bucket.name()?, args.server.http_server(settings).await?);
     let [bucket_type, bucket] = [&name.bucket_type, &name.bucket].map(|name| segment(name));
     let prefix = percent_encode(args.prefix.as_deref().unwrap_or_default().as_bytes(), NON_ALPHANUMERIC);
     let path =

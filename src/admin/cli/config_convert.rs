@@ -12,7 +12,7 @@ use crate::support::text_file;
 
 /// The arguments of `ombak config convert`.
 #[derive(Debug, Args)]
-pub struct ConvertArgs {
+pub(crate) struct ConvertArgs {
     /// Path to riak.conf, or - for standard input
     file: PathBuf,
 }
@@ -22,7 +22,7 @@ impl ConvertArgs {
     ///
     /// # Errors
     /// When the file cannot be read, or is no riak.conf, or is overridden by another file.
-    pub fn run(&self) -> Result<Outcome, CliError> {
+    pub(crate) fn run(&self) -> Result<Outcome, CliError> {
         let is_stdin = self.file == Path::new("-");
         let (name, text) = match is_stdin {
             true => ("standard input".into(), text_file::read_from(io::stdin().lock())),

@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 use super::CliError;
 use super::listeners::{Listener, connectable};
-use crate::admin::config::{Config, Effective, MapOpLayout, OFF, Settings};
+use crate::admin::config::{Config, MapOpLayout, OFF, Settings};
 use crate::admin::control::TIMEOUT_DEFAULT;
 use crate::api::pbc::client::{Client, ClientError, Entry, Login, with_timeout};
 use crate::support::text_file;
@@ -101,13 +101,13 @@ impl ServerArgs {
     }
 
     /// Selects a PBC listener.
-    pub(super) async fn server(&self, effective: &Effective) -> Result<Server, CliError> {
-        self.select(Listener::PBC, first_pbc_address(&effective.config), effective).await
+    pub(super) async fn server(&self, settings: &Settings) -> Result<Server, CliError> {
+        self.select(Listener::PBC, first_pbc_address(&settings.config), settings).await
     }
 
     /// Selects the listener for the preview layout if there is one, and otherwise the ordinary PBC listener.
     pub(super) async fn preview_server(&self, settings: &Settings) -> Result<Server, CliError> {
-        let (config, configured) = (&settings.config, &settings.extra.pbc_preview_listen);
+        let (config, configured) = (&settings.config, &settings.config.pbc_preview_listen);
         let address = if self.host.is_some() {
             None
         } else if Listener::PBC.is_selected(first_pbc_address(config), settings) {
@@ -122,19 +122,19 @@ impl ServerArgs {
     }
 
     /// Selects an HTTP listener, or an HTTPS listener if TLS was requested.
-    pub(super) async fn http_server(&self, effective: &Effective) -> Result<Server, CliError> {
-        let config = &effective.config;
+    pub(super) async fn http_server(&self, settings: &Settings) -> Result<Server, CliError> {
+        let config = &settings.config;
         match self.security.tls_files_for(config, self.starttls) {
-            Some(_) => self.select(Listener::HTTPS, &config.https_listen, effective).await,
-            None => self.select(Listener::HTTP, &config.http_listen, effective).await,
+            Some(_) => self.select(Listener::HTTPS, &config.https_listen, settings).await,
+            None => self.select(Listener::HTTP, &config.http_listen, settings).await,
         }
     }
 
-    async fn select(&self, listener: Listener, configured: &str, effective: &Effective) -> Result<Server, CliError> {
-        let config = &effective.config;
+    async fn select(&self, listener: Listener, configured: &str, settings: &Settings) -> Result<Server, CliError> {
+        let config = &settings.config;
         let address = match &self.host {
             Some(host) => host.clone(),
-            None => listener.address(configured, effective, self.timeout()).await?.ok_or_else(|| {
+            None => listener.address(configured, settings, self.timeout()).await?.ok_or_else(|| {
                 let (key, data_dir) = (listener.key, config.data_dir.display());
                 let reason = format!(
                     "this option is required, because {key} is off for the server on data directory {data_dir}"
@@ -162,7 +162,7 @@ impl Server {
     pub(super) fn reads_preview(&self, settings: &Settings) -> bool {
         self.is_preview_listener
             || settings.config.map_op_layout == MapOpLayout::Preview
-            || self.address == connectable(&settings.extra.pbc_preview_listen)
+            || self.address == connectable(&settings.config.pbc_preview_listen)
     }
 
     pub(super) async fn connect(&self) -> Result<Client, ClientError> {

@@ -5,7 +5,7 @@ use clap::Args;
 
 use super::target::{Target, parse_context};
 use super::{CliError, Outcome};
-use crate::admin::config::Effective;
+use crate::admin::config::Settings;
 use crate::api::pbc::client::RpbDelReq;
 
 #[derive(Debug, Args)]
@@ -16,7 +16,7 @@ sets and maps.
 Examples:
   ombak del users alice
   ombak del plain/users alice --vclock a85hYGBg...")]
-pub struct DelArgs {
+pub(crate) struct DelArgs {
     #[command(flatten)]
     target: Target,
     /// Vector clock printed by `ombak get`. Only the values that `ombak get` returned are deleted [default: delete all
@@ -25,10 +25,10 @@ pub struct DelArgs {
     vclock: Option<Bytes>,
 }
 
-pub(crate) async fn run(args: &DelArgs, effective: &Effective) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &DelArgs, settings: &Settings) -> Result<Outcome, CliError> {
     let name = args.target.object()?;
     name.check_context("--vclock", args.vclock.as_ref())?;
-    let mut client = args.target.connect(effective).await?;
+    let mut client = args.target.connect(settings).await?;
     let request = RpbDelReq {
         bucket: Some(name.bucket),
         key: Some(name.key),

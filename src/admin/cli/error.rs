@@ -10,7 +10,7 @@ use crate::support::tls::TlsError;
 
 /// The errors of commands.
 #[derive(Debug, thiserror::Error)]
-pub enum CliError {
+pub(crate) enum CliError {
     /// The server of the data directory did not answer.
     #[error(transparent)]
     Control(#[from] ControlError),
@@ -85,7 +85,7 @@ impl CliError {
     }
 
     /// The exit code: 2 for wrong arguments, and 1 for anything else.
-    pub fn exit_code(&self) -> u8 {
+    pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Self::Operation(_) | Self::Argument { .. } => 2,
             _ => FAILED,

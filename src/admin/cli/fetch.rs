@@ -4,7 +4,7 @@ use clap::Args;
 
 use super::target::{Target, parse_quorum};
 use super::{CliError, Outcome};
-use crate::admin::config::Effective;
+use crate::admin::config::Settings;
 use crate::api::json::Dialect;
 use crate::api::json::indent::indented;
 use crate::api::json::value::JsonValue;
@@ -20,7 +20,7 @@ context to `update` so that concurrent additions are kept. Map field names end i
 Examples:
   ombak fetch maps/users alice
   ombak fetch counters/pages home --host 10.0.0.7:8087")]
-pub struct FetchArgs {
+pub(crate) struct FetchArgs {
     #[command(flatten)]
     target: Target,
     /// Omit the causal context from the output
@@ -31,9 +31,9 @@ pub struct FetchArgs {
     r: Option<u32>,
 }
 
-pub(crate) async fn run(args: &FetchArgs, effective: &Effective) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &FetchArgs, settings: &Settings) -> Result<Outcome, CliError> {
     let name = args.target.object()?;
-    let mut client = args.target.connect(effective).await?;
+    let mut client = args.target.connect(settings).await?;
     let request = DtFetchReq {
         bucket: Some(name.bucket),
         key: Some(name.key),

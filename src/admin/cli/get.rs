@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 
 use super::target::{Target, parse_quorum};
 use super::{CliError, Outcome, output};
-use crate::admin::config::Effective;
+use crate::admin::config::Settings;
 use crate::api::json::content;
 use crate::api::json::value::{base64, bytes};
 use crate::api::pbc::client::{RpbContent, RpbGetReq, RpbLink, RpbPair};
@@ -27,7 +27,7 @@ Examples:
   ombak get users alice
   ombak get plain/users alice --head
   ombak get photos alice --raw > alice.jpg")]
-pub struct GetArgs {
+pub(crate) struct GetArgs {
     #[command(flatten)]
     target: Target,
     /// Print only metadata, without values
@@ -44,9 +44,9 @@ pub struct GetArgs {
     r: Option<u32>,
 }
 
-pub(crate) async fn run(args: &GetArgs, effective: &Effective) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &GetArgs, settings: &Settings) -> Result<Outcome, CliError> {
     let name = args.target.object()?;
-    let mut client = args.target.connect(effective).await?;
+    let mut client = args.target.connect(settings).await?;
     let request = RpbGetReq {
         bucket: Some(name.bucket),
         key: Some(name.key),

@@ -8,10 +8,10 @@ use serde_json::json;
 use super::call::call;
 use super::outcome::FAILED;
 use super::{CliError, Outcome};
-use crate::admin::control::{ClusterStatus, GroupStatus, Request};
+use crate::admin::control::{ClusterStatus, ControlRequest, GroupStatus};
 
 #[derive(Debug, Subcommand)]
-pub enum GroupCommand {
+pub(crate) enum GroupCommand {
     /// Show the group's election term, primary and members, and list the groups in the cluster. The exit code is 1 if
     /// this member is not ready
     Status {
@@ -36,16 +36,16 @@ pub enum GroupCommand {
 pub(super) async fn run(command: &GroupCommand, data_dir: &Path) -> Result<Outcome, CliError> {
     match command {
         GroupCommand::Status { json } => {
-            let status: GroupStatus = call(data_dir, &Request::GroupStatus).await?;
+            let status: GroupStatus = call(data_dir, &ControlRequest::GroupStatus).await?;
             let outcome = if *json { Outcome::json(&json!(status)) } else { Outcome::done(table(&status)) };
             Ok(Outcome { exit_code: if status.problem.is_some() { FAILED } else { 0 }, ..outcome })
         }
         GroupCommand::Remove { member } => {
-            call::<()>(data_dir, &Request::GroupRemove { member: member.clone() }).await?;
+            call::<()>(data_dir, &ControlRequest::GroupRemove { member: member.clone() }).await?;
             Ok(Outcome::done(format!("{member} is removed\n")))
         }
         GroupCommand::Recover { force } => {
-            let loss: String = call(data_dir, &Request::GroupRecover { is_forced: *force }).await?;
+            let loss: String = call(data_dir, &ControlRequest::GroupRecover { is_forced: *force }).await?;
             Ok(match force {
                 true => Outcome::done(loss + "Recovery complete: this member is becoming the primary.\n"),
                 false => Outcome {

@@ -11,8 +11,8 @@ use serde_json::{Value as Json, json};
 use super::target::ObjectArgs;
 use super::{CliError, Outcome};
 use crate::admin::control::{
-    self, ControlReply, Inspected, InspectedDot, InspectedField, InspectedPart, InspectedState, Inspection, Question,
-    Request, WireBytes,
+    self, ControlReply, ControlRequest, Inspected, InspectedDot, InspectedField, InspectedPart, InspectedState,
+    Inspection, Question, WireBytes,
 };
 use crate::api::json::value::{JsonValue, base64, bytes};
 use crate::api::json::{Dialect, field};
@@ -34,7 +34,7 @@ Examples:
   ombak inspect maps/users alice value --field home_map --field visits_counter
   ombak inspect maps/users alice count --field likes_set
   ombak inspect maps/users alice state")]
-pub struct InspectArgs {
+pub(crate) struct InspectArgs {
     #[command(flatten)]
     object: ObjectArgs,
     /// Information to print about the object or the selected map field
@@ -69,7 +69,7 @@ enum QuestionName {
 }
 
 pub(crate) async fn run(args: &InspectArgs, data_dir: &Path) -> Result<Outcome, CliError> {
-    let request = Request::Inspect { inspection: inspection(args)? };
+    let request = ControlRequest::Inspect { inspection: inspection(args)? };
     args.object.bucket.check_locally(data_dir).await;
     let found = match control::ask(data_dir, &request).await? {
         ControlReply::Inspected { found } => found,

@@ -11,7 +11,7 @@ use super::connection::ServerArgs;
 use super::output::ListPrinter;
 use super::target::BucketArgs;
 use super::{CliError, Outcome};
-use crate::admin::config::Effective;
+use crate::admin::config::Settings;
 use crate::api::json::value::bytes;
 use crate::api::pbc::client::{Client, IndexQuery, Listing};
 
@@ -28,7 +28,7 @@ struct ListArgs {
 }
 
 #[derive(Debug, Args)]
-pub struct BucketsArgs {
+pub(crate) struct BucketsArgs {
     /// Name of the bucket type
     #[arg(value_name = "TYPE", default_value = "default")]
     bucket_type: OsString,
@@ -37,7 +37,7 @@ pub struct BucketsArgs {
 }
 
 #[derive(Debug, Args)]
-pub struct KeysArgs {
+pub(crate) struct KeysArgs {
     #[command(flatten)]
     bucket: BucketArgs,
     #[command(flatten)]
@@ -53,7 +53,7 @@ Examples:
   ombak index users age_int 18 65 --return-terms --limit 100
   ombak index users '$key' a b"
 )]
-pub struct IndexArgs {
+pub(crate) struct IndexArgs {
     #[command(flatten)]
     bucket: BucketArgs,
     /// Index name ending in _bin or _int, or $key to query by object key
@@ -83,22 +83,22 @@ fn raw(text: &OsString) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
 
-pub(crate) async fn buckets(args: &BucketsArgs, effective: &Effective) -> Result<Outcome, CliError> {
-    let client = args.list.server.server(effective).await?.connect_to_any_role().await?;
+pub(crate) async fn buckets(args: &BucketsArgs, settings: &Settings) -> Result<Outcome, CliError> {
+    let client = args.list.server.server(settings).await?.connect_to_any_role().await?;
     print("buckets", Listing::Buckets(raw(&args.bucket_type)), &args.list, client).await
 }
 
-pub(crate) async fn keys(args: &KeysArgs, effective: &Effective) -> Result<Outcome, CliError> {
+pub(crate) async fn keys(args: &KeysArgs, settings: &Settings) -> Result<Outcome, CliError> {
     print(
         "keys",
         Listing::Keys(args.bucket.name()?),
         &args.list,
-        args.bucket.connect(&args.list.server, effective).await?,
+        args.bucket.connect(&args.list.server, settings).await?,
     )
     .await
 }
 
-pub(crate) async fn index(args: &IndexArgs, effective: &Effective) -> Result<Outcome, CliError> {
+pub(crate) async fn index(args: &IndexArgs, settings: &Settings) -> Result<Outcome, CliError> {
     let query = IndexQuery {
         bucket: args.bucket.name()?,
         index: raw(&args.index),
@@ -111,7 +111,7 @@ pub(crate) async fn index(args: &IndexArgs, effective: &Effective) -> Result<Out
     };
     // `$key` and `$bucket` have no terms.
     let name = if args.return_terms && !query.index.starts_with(b"$") { "results" } else { "keys" };
-    print(name, Listing::Index(Box::new(query)), &args.list, args.bucket.connect(&args.list.server, effective).await?)
+    print(name, Listing::Index(Box::new(query)), &args.list, args.bucket.connect(&args.list.server, settings).await?)
         .await
 }
 

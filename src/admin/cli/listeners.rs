@@ -9,8 +9,8 @@ use std::time::Duration;
 use tokio::net::lookup_host;
 
 use super::{CliError, warn};
-use crate::admin::config::{ENV_PREFIX, Effective, OFF, Origin};
-use crate::admin::control::{self, ControlError, ControlReply, Request};
+use crate::admin::config::{ENV_PREFIX, OFF, Origin, Settings};
+use crate::admin::control::{self, ControlError, ControlReply, ControlRequest};
 
 /// A kind of listener that commands connect to.
 #[derive(Clone, Copy)]
@@ -28,12 +28,12 @@ impl Listener {
     pub(super) const HTTPS: Self = Self { key: "https_listen", label: "Riak's HTTP API over TLS on " };
 
     /// Whether the configured address takes precedence over the server on the data directory.
-    pub(super) fn is_selected(self, configured: &str, effective: &Effective) -> bool {
+    pub(super) fn is_selected(self, configured: &str, settings: &Settings) -> bool {
         // A wildcard address in the environment only tells a server where to listen.
         let by_environment = std::env::var_os(format!("{ENV_PREFIX}{}", self.key.to_uppercase())).is_some()
             && connectable(configured) == configured;
         let by_file =
-            matches!((effective.origin(self.key), effective.origin("data_dir")), (Origin::File(_), Origin::Default));
+            matches!((settings.origin(self.key), settings.origin("data_dir")), (Origin::File(_), Origin::Default));
         (by_environment || by_file) && configured != OFF && !configured.ends_with(":0")
     }
 
@@ -41,17 +41,17 @@ impl Listener {
     pub(super) async fn address(
         self,
         configured: &str,
-        effective: &Effective,
+        settings: &Settings,
         timeout: Duration,
     ) -> Result<Option<String>, CliError> {
         // `wait-for-service` asks repeatedly.
         static WARNING: Once = Once::new();
-        let (data_dir, fallback) = (&effective.config.data_dir, (configured != OFF).then(|| connectable(configured)));
-        if self.is_selected(configured, effective) {
+        let (data_dir, fallback) = (&settings.config.data_dir, (configured != OFF).then(|| connectable(configured)));
+        if self.is_selected(configured, settings) {
             return Ok(fallback);
         }
         let Some(listeners) = running_listeners(data_dir, timeout).await? else {
-            if let (Some(address), Origin::Flag) = (&fallback, effective.origin("data_dir")) {
+            if let (Some(address), Origin::Flag) = (&fallback, settings.origin("data_dir")) {
                 let text = format!("no server was found on data directory {}; trying {address}", data_dir.display());
                 WARNING.call_once(|| warn(text));
             }
@@ -68,8 +68,8 @@ impl Listener {
 /// Lists the listeners of the server on a data directory. Returns `None` if this user can see no server there.
 async fn running_listeners(data_dir: &Path, timeout: Duration) -> Result<Option<Vec<String>>, CliError> {
     use ErrorKind::{InvalidInput, NotADirectory, PermissionDenied};
-    match control::with_timeout(timeout, control::ask(data_dir, &Request::Status)).await {
-        Ok(ControlReply::Status { doors, .. }) => Ok(Some(doors)),
+    match control::with_timeout(timeout, control::ask(data_dir, &ControlRequest::Status)).await {
+        Ok(ControlReply::Status { listeners, .. }) => Ok(Some(listeners)),
         Ok(other) => Err(CliError::of_reply(other)),
         Err(ControlError::NoServer { .. }) => Ok(None),
         Err(ControlError::Io { cause, .. })

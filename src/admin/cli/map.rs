@@ -19,7 +19,7 @@ use super::target::read_value;
 use super::{CliError, Outcome};
 use crate::admin::config::Config;
 use crate::admin::control::{
-    self, ControlReply, MapChange, MapKeyPage, MapPlace, MapValue, Request, StandbyLogin, StandbyPhase,
+    self, ControlReply, ControlRequest, MapChange, MapKeyPage, MapPlace, MapValue, StandbyLogin, StandbyPhase,
     StandbyProgress, StandbyRequest, WireBytes, key_of, value_of,
 };
 use crate::api::grpc::MapClient;
@@ -44,7 +44,7 @@ Examples:
   ombak map remove users alice
   ombak map get --default-map greeting
   ombak map backup --to standby.example:5678")]
-pub enum MapCommand {
+pub(crate) enum MapCommand {
     /// Print the value of a key, with its version
     #[command(override_usage = "ombak map get [OPTIONS] <MAP|--default-map> <KEY>")]
     Get(KeyArgs),
@@ -67,7 +67,7 @@ pub enum MapCommand {
 }
 
 #[derive(Debug, Args)]
-pub struct ListArgs {
+pub(crate) struct ListArgs {
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -110,7 +110,7 @@ impl MapArgs {
 }
 
 #[derive(Debug, Args)]
-pub struct KeysArgs {
+pub(crate) struct KeysArgs {
     #[command(flatten)]
     map: MapArgs,
     #[command(flatten)]
@@ -118,7 +118,7 @@ pub struct KeysArgs {
 }
 
 #[derive(Debug, Args)]
-pub struct KeyArgs {
+pub(crate) struct KeyArgs {
     #[command(flatten)]
     map: MapArgs,
     /// Key of the map entry
@@ -129,7 +129,7 @@ pub struct KeyArgs {
 }
 
 #[derive(Debug, Args)]
-pub struct PutArgs {
+pub(crate) struct PutArgs {
     #[command(flatten)]
     key: KeyArgs,
     /// Value to store, or - to read standard input
@@ -141,7 +141,7 @@ pub struct PutArgs {
 }
 
 #[derive(Debug, Args)]
-pub struct RemoveArgs {
+pub(crate) struct RemoveArgs {
     #[command(flatten)]
     key: KeyArgs,
     /// Change the entry only if its current version equals this number
@@ -159,7 +159,7 @@ Examples:
   ombak map backup --to standby.example:5678
   ombak map backup --to standby.example:5678 --once
   ombak map backup --to https://standby.example:5678 --tls-ca ca.pem --user feeder --password-file feeder.password")]
-pub struct BackupArgs {
+pub(crate) struct BackupArgs {
     /// gRPC address of the standby, as HOST:PORT or as an http or https URL. An https URL enables --tls
     #[arg(long, value_name = "HOST:PORT")]
     to: String,
@@ -222,8 +222,8 @@ async fn ask(
         let primaries = Primaries::ask(&args.security, config).await?;
         let Some((client, partition)) = primaries.of_key(&key)? else {
             let request = match change {
-                None => Request::MapGet { place: place() },
-                Some(change) => Request::MapChange { place: place(), change },
+                None => ControlRequest::MapGet { place: place() },
+                Some(change) => ControlRequest::MapChange { place: place(), change },
             };
             return Ok(control::ask(&config.data_dir, &request).await?);
         };
@@ -270,7 +270,7 @@ async fn scan(
     }
     let mut at = None;
     loop {
-        let MapKeyPage { keys, next } = call(&config.data_dir, &Request::MapKeys { at }).await?;
+        let MapKeyPage { keys, next } = call(&config.data_dir, &ControlRequest::MapKeys { at }).await?;
         if !take(keys)? || next.is_none() {
             return Ok(());
         }
@@ -331,7 +331,7 @@ fn standby(args: &BackupArgs) -> Result<StandbyRequest, CliError> {
 /// Shows the progress until the copying ends.
 async fn backup(args: &BackupArgs, data_dir: &Path) -> Result<Outcome, CliError> {
     let standby = standby(args)?;
-    let mut replies = control::send(data_dir, &Request::MapBackup { standby }).await?;
+    let mut replies = control::send(data_dir, &ControlRequest::MapBackup { standby }).await?;
     let bar = ProgressBar::new(0).with_style(style());
     bar.enable_steady_tick(Duration::from_millis(200));
     // Since when the standby is lost, and the last reason.

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use super::connection::Server;
 use super::http_client::HttpClient;
 use super::output::warn;
-use crate::admin::control::{self, ControlReply, Request};
+use crate::admin::control::{self, ControlReply, ControlRequest};
 use crate::api::pbc::client::{self, Client};
 use crate::api::pbc::message::generated::RpbGetBucketTypeReq;
 
@@ -38,7 +38,7 @@ impl<'a> BareName<'a> {
 
     /// Asks over the control socket. Returns whether a server answered.
     pub(crate) async fn check_locally(self, data_dir: &Path) -> bool {
-        let reply = timeout(PATIENCE, control::ask(data_dir, &Request::BucketTypeList)).await;
+        let reply = timeout(PATIENCE, control::ask(data_dir, &ControlRequest::BucketTypeList)).await;
         let Ok(Ok(ControlReply::BucketTypeList { types })) = reply else { return false };
         self.warn_if(types.iter().any(|entry| entry.name == self.0));
         true

@@ -76,11 +76,11 @@ pub(crate) async fn run(args: &MonitorArgs, data_dir: &Path) -> Result<Outcome, 
 
 /// What a client has chosen comes last or in quotes, so that it cannot pass for another column.
 fn worded(line: RequestLine) -> String {
-    let RequestLine { time, door, client, user, request, text, outcome, reason, took_us, .. } = line;
+    let RequestLine { time, protocol, client, user, request, text, outcome, reason, took_us, .. } = line;
     let client = if client.is_empty() { "-" } else { &client };
     let user = user.map_or("-".to_owned(), |user| format!("{user:?}"));
     let reason = reason.map(|reason| format!(" {reason:?}")).unwrap_or_default();
-    format!("{time} {door} {client} {user} {took_us}us {outcome}{reason} {request} {text}")
+    format!("{time} {protocol} {client} {user} {took_us}us {outcome}{reason} {request} {text}")
         .trim_end_matches(' ')
         .to_owned()
 }

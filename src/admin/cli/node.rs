@@ -12,8 +12,8 @@ use super::connection::{ServerArgs, parse_timeout};
 use super::outcome::{FAILED, PROBLEM};
 use super::output::warn;
 use super::{CliError, Outcome};
-use crate::admin::config::{Config, Effective};
-use crate::admin::control::{self, ControlError, ControlReply, NodeState, Request};
+use crate::admin::config::{Config, Settings};
+use crate::admin::control::{self, ControlError, ControlReply, ControlRequest, NodeState};
 use crate::api::pbc::client::ClientError;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -23,7 +23,7 @@ By default, this command uses the control socket in the data directory and needs
 --host, or any TLS or login option, it pings the Protocol Buffers port instead.";
 
 #[derive(Debug, Args)]
-pub struct TimeoutArgs {
+pub(crate) struct TimeoutArgs {
     /// Fail if the server does not respond within this time
     #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = parse_timeout)]
     timeout: Duration,
@@ -31,7 +31,7 @@ pub struct TimeoutArgs {
 
 #[derive(Debug, Args)]
 #[command(after_help = WHICH_SERVER)]
-pub struct PingArgs {
+pub(crate) struct PingArgs {
     #[command(flatten)]
     server: ServerArgs,
 }
@@ -39,7 +39,7 @@ pub struct PingArgs {
 #[derive(Debug, Args)]
 #[command(after_help = WHICH_SERVER)]
 #[command(mut_arg("timeout", |timeout| timeout.help("Maximum time to wait [default: no limit]")))]
-pub struct WaitArgs {
+pub(crate) struct WaitArgs {
     /// Riak service to wait for. All services become available when the server is ready
     #[arg(default_value = "riak_kv", value_parser = ["riak_kv", "riak_pipe", "yokozuna"])]
     service: String,
@@ -56,18 +56,18 @@ impl TimeoutArgs {
 }
 
 /// Reaches the server. Only the control socket returns its state.
-async fn probe(server: &ServerArgs, effective: &Effective) -> Result<Option<NodeState>, CliError> {
+async fn probe(server: &ServerArgs, settings: &Settings) -> Result<Option<NodeState>, CliError> {
     if !server.selects_listener() {
-        return call(&effective.config.data_dir, &Request::Node).await.map(Some);
+        return call(&settings.config.data_dir, &ControlRequest::Node).await.map(Some);
     }
-    match server.server(effective).await?.connect().await?.ping().await {
+    match server.server(settings).await?.connect().await?.ping().await {
         Err(error) if !error.is_from_standby() => Err(error.into()),
         _ => Ok(None),
     }
 }
 
-pub(crate) async fn ping(args: &PingArgs, effective: &Effective) -> Result<Outcome, CliError> {
-    let state = control::with_timeout(args.server.timeout(), probe(&args.server, effective)).await?;
+pub(crate) async fn ping(args: &PingArgs, settings: &Settings) -> Result<Outcome, CliError> {
+    let state = control::with_timeout(args.server.timeout(), probe(&args.server, settings)).await?;
     // Scripts wait for `pong` before they connect.
     if let Some(NodeState { is_starting: true, problem: Some(activity), .. }) = state {
         return Err(CliError::failed(format!("the server is still starting ({activity})")));
@@ -76,12 +76,12 @@ pub(crate) async fn ping(args: &PingArgs, effective: &Effective) -> Result<Outco
 }
 
 pub(crate) async fn test(limit: &TimeoutArgs, config: &Config) -> Result<Outcome, CliError> {
-    let NodeState { node, .. } = limit.bound(call(&config.data_dir, &Request::Test)).await?;
+    let NodeState { node, .. } = limit.bound(call(&config.data_dir, &ControlRequest::Test)).await?;
     Ok(Outcome::done(format!("Successfully completed 1 read/write cycle to {node}\n")))
 }
 
 pub(crate) async fn ringready(limit: &TimeoutArgs, config: &Config) -> Result<Outcome, CliError> {
-    let NodeState { node, problem, .. } = limit.bound(call(&config.data_dir, &Request::Node)).await?;
+    let NodeState { node, problem, .. } = limit.bound(call(&config.data_dir, &ControlRequest::Node)).await?;
     Ok(match problem {
         None => Outcome::done(format!("TRUE All nodes agree on the ring [{node}]\n")),
         Some(problem) => {
@@ -90,12 +90,12 @@ pub(crate) async fn ringready(limit: &TimeoutArgs, config: &Config) -> Result<Ou
     })
 }
 
-pub(crate) async fn wait_for_service(args: &WaitArgs, effective: &Effective) -> Result<Outcome, CliError> {
+pub(crate) async fn wait_for_service(args: &WaitArgs, settings: &Settings) -> Result<Outcome, CliError> {
     let service = &args.service;
     let waiting = async {
         let mut told = String::new();
         loop {
-            let problem = match probe(&args.server, effective).await.map(|state| state?.problem) {
+            let problem = match probe(&args.server, settings).await.map(|state| state?.problem) {
                 Ok(None) => return Ok(Outcome::done(format!("{service} is up\n"))),
                 Ok(Some(problem)) => problem,
                 Err(error) if is_transient(&error) => error.to_string(),
@@ -127,7 +127,7 @@ fn is_transient(error: &CliError) -> bool {
 }
 
 pub(crate) async fn stop(config: &Config) -> Result<Outcome, CliError> {
-    let mut replies = control::send(&config.data_dir, &Request::Stop).await?;
+    let mut replies = control::send(&config.data_dir, &ControlRequest::Stop).await?;
     result::<()>(replies.next_of_kind().await?)?;
     // The connection ends with the server's process.
     let mut outcome = Outcome::done("ok\n");

@@ -7,7 +7,7 @@ pub(super) const PROBLEM: u8 = 3;
 
 /// The result of a command.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Outcome {
+pub(crate) struct Outcome {
     /// The text for standard output, with a line end after each line.
     pub text: String,
     /// The exit code, which is 0 if all went well.
@@ -18,7 +18,7 @@ pub struct Outcome {
 
 impl Outcome {
     /// The outcome of a command that has succeeded.
-    pub fn done(text: impl Into<String>) -> Self {
+    pub(crate) fn done(text: impl Into<String>) -> Self {
         Self { text: text.into(), ..Self::default() }
     }
 

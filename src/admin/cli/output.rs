@@ -11,7 +11,7 @@ use crate::domain::printable;
 use crate::support::telemetry::log_queue::{self, Stream};
 
 /// The text in one line, with escapes for control characters and for bytes that are not UTF-8. JSON keeps its meaning.
-pub fn escaped(text: &[u8]) -> String {
+pub(crate) fn escaped(text: &[u8]) -> String {
     printable::line(text)
 }
 
@@ -19,12 +19,12 @@ pub fn escaped(text: &[u8]) -> String {
 ///
 /// # Errors
 /// When the output cannot be written. It is no error if its reader has closed it.
-pub fn print(text: &str) -> Result<(), CliError> {
+pub(crate) fn print(text: &str) -> Result<(), CliError> {
     write(printable::lines(text).as_bytes()).map(drop)
 }
 
 /// Prints a warning or an error, with escapes for control characters. If nobody reads it, it is dropped.
-pub fn warn(message: impl Display) {
+pub(crate) fn warn(message: impl Display) {
     log_queue::write(Stream::Stderr, format!("ombak: {}\n", printable::lines(message.to_string())).as_bytes());
 }
 

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::CliError;
 use super::connection::SecurityArgs;
 use crate::admin::config::Config;
-use crate::admin::control::{self, CallReply, Location, MapPlace, Request, place_of};
+use crate::admin::control::{self, CallReply, ControlRequest, Location, MapPlace, place_of};
 use crate::api::grpc::{ClientError, FeedLogin, MapClient};
 use crate::domain::atomix::{MapKey, Partition, Partitions};
 use crate::domain::printable;
@@ -35,7 +35,7 @@ impl From<ClientError> for CliError {
 
 impl<'a> Primaries<'a> {
     pub(super) async fn ask(security: &'a SecurityArgs, config: &'a Config) -> Result<Self, CliError> {
-        let locations = match control::ask(&config.data_dir, &Request::GroupLocations).await? {
+        let locations = match control::ask(&config.data_dir, &ControlRequest::GroupLocations).await? {
             CallReply::Done { result } => control::decode_result(result)?,
             // A server of 0.2.0 does not know the request, and has all partitions.
             CallReply::Failed { .. } => Vec::new(),

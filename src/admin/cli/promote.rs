@@ -7,7 +7,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::call::call;
 use super::{CliError, Outcome};
-use crate::admin::control::{Promoted, Request, explain_unsupported};
+use crate::admin::control::{ControlRequest, Promoted, explain_unsupported};
 
 #[derive(Debug, Args)]
 pub(crate) struct PromoteArgs {
@@ -24,8 +24,8 @@ pub(crate) struct PromoteArgs {
 
 pub(crate) async fn run(args: &PromoteArgs, data_dir: &Path) -> Result<Outcome, CliError> {
     let request = match args.accept_loss || args.force {
-        true => Request::Promote { is_forced: args.force },
-        false => Request::PromoteLossless,
+        true => ControlRequest::Promote { is_forced: args.force },
+        false => ControlRequest::PromoteLossless,
     };
     let promoted = tokio::select! {
         biased;

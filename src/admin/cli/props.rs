@@ -9,7 +9,7 @@ use super::call::call;
 use super::target::{BucketArgs, read_text};
 use super::{CliError, Outcome};
 use crate::admin::config::with_durations_in_ms;
-use crate::admin::control::{Request, WireBytes};
+use crate::admin::control::{ControlRequest, WireBytes};
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
@@ -19,7 +19,7 @@ Examples:
   ombak props get maps/users
   ombak props set users '{\"props\": {\"allow_mult\": true}}'
   ombak props reset users")]
-pub enum PropsCommand {
+pub(crate) enum PropsCommand {
     /// Print a bucket's properties in the JSON format that `set` accepts
     Get(BucketArgs),
     /// Set bucket properties. If you set one of Riak's properties, the bucket stops inheriting all of them
@@ -40,9 +40,13 @@ pub(crate) async fn run(command: &PropsCommand, data_dir: &Path) -> Result<Outco
     bucket.check_locally(data_dir).await;
     let bucket = bucket.name().map(|name| (WireBytes(name.bucket_type), WireBytes(name.bucket)))?;
     let change = match command {
-        PropsCommand::Get(_) => return Ok(Outcome::json(&call(data_dir, &Request::BucketProps { bucket }).await?)),
-        PropsCommand::Set { props_json, .. } => Request::SetBucketProps { bucket, props_json: read_props(props_json)? },
-        PropsCommand::Reset(_) => Request::ResetBucketProps { bucket },
+        PropsCommand::Get(_) => {
+            return Ok(Outcome::json(&call(data_dir, &ControlRequest::BucketProps { bucket }).await?));
+        }
+        PropsCommand::Set { props_json, .. } => {
+            ControlRequest::SetBucketProps { bucket, props_json: read_props(props_json)? }
+        }
+        PropsCommand::Reset(_) => ControlRequest::ResetBucketProps { bucket },
     };
     call::<()>(data_dir, &change).await?;
     Ok(Outcome { warning: server_warning(data_dir, change).await, ..Outcome::default() })
@@ -54,14 +58,15 @@ pub(super) fn read_props(given: &OsStr) -> Result<String, CliError> {
 }
 
 /// Asks the server whether the properties of a successful request take effect.
-pub(super) async fn server_warning(data_dir: &Path, request: Request) -> Option<String> {
+pub(super) async fn server_warning(data_dir: &Path, request: ControlRequest) -> Option<String> {
     let (updated_type, props_json) = match request {
-        Request::BucketTypeUpdate { name, props_json } => (Some(name), props_json),
-        Request::BucketTypeCreate { props_json, .. } => (None, props_json?),
-        Request::SetBucketProps { props_json, .. } => (None, props_json),
+        ControlRequest::BucketTypeUpdate { name, props_json } => (Some(name), props_json),
+        ControlRequest::BucketTypeCreate { props_json, .. } => (None, props_json?),
+        ControlRequest::SetBucketProps { props_json, .. } => (None, props_json),
         _ => return None,
     };
     // The change has been made, so the command must not fail. A 0.3.0 server does not know this request.
-    let warnings: Vec<String> = call(data_dir, &Request::PropsWarnings { updated_type, props_json }).await.ok()?;
+    let warnings: Vec<String> =
+        call(data_dir, &ControlRequest::PropsWarnings { updated_type, props_json }).await.ok()?;
     (!warnings.is_empty()).then(|| warnings.join("; "))
 }

@@ -9,7 +9,7 @@ use super::get::{Values, object};
 use super::output::warn;
 use super::target::{ObjectName, Target, parse_context, parse_quorum, read_value};
 use super::{CliError, Outcome};
-use crate::admin::config::Effective;
+use crate::admin::config::Settings;
 use crate::api::pbc::client::{Request, RpbContent, RpbLink, RpbPair, RpbPutReq};
 use crate::api::pbc::message::generated::RpbGetBucketTypeReq;
 use crate::domain::key::DEFAULT_TYPE;
@@ -23,7 +23,7 @@ Examples:
   ombak put users alice '{\"name\": \"Alice\"}' --content-type application/json
   ombak put users alice - --vclock a85hYGBg... < alice.json
   ombak put users alice x --index email_bin=alice@example.org --meta source=import")]
-pub struct PutArgs {
+pub(crate) struct PutArgs {
     #[command(flatten)]
     target: Target,
     /// Value to store, or - to read standard input
@@ -54,10 +54,10 @@ pub struct PutArgs {
     if_none_match: bool,
 }
 
-pub(crate) async fn run(args: &PutArgs, effective: &Effective) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &PutArgs, settings: &Settings) -> Result<Outcome, CliError> {
     let name = args.target.object()?;
     let value = read_value(&args.value)?;
-    let mut client = args.target.connect(effective).await?;
+    let mut client = args.target.connect(settings).await?;
     let of_type = Request::GetBucketType(RpbGetBucketTypeReq { r#type: Some(name.bucket_type.clone()) });
     let may_have_data_type = name.bucket_type != DEFAULT_TYPE;
     let reply = client.put(request(args, name, value)).await?;

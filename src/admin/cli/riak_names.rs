@@ -25,7 +25,7 @@ const MISSING: [(&[&str], &str); 3] = [
 ///
 /// # Errors
 /// For commands of Riak that have no counterpart.
-pub fn translate_arguments(mut words: Vec<OsString>) -> Result<Vec<OsString>, CliError> {
+pub(crate) fn translate_arguments(mut words: Vec<OsString>) -> Result<Vec<OsString>, CliError> {
     let is_riak = has_riak_name(&words);
     match command_index(&words) {
         Some(index) if words[index] == "admin" => drop(words.remove(index)),

@@ -7,7 +7,7 @@ use super::bucket_type::{self, BucketTypeCommand};
 use super::call::call;
 use super::status::{self, StatusArgs};
 use super::{CliError, Outcome};
-use crate::admin::control::{NodeState, Request};
+use crate::admin::control::{ControlRequest, NodeState};
 
 pub(crate) async fn status(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, CliError> {
     args.limit.bound(status_report(args, data_dir)).await
@@ -19,7 +19,7 @@ async fn status_report(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, Cl
         return Ok(own);
     }
     // Earlier releases refuse this request.
-    let stats: String = call(data_dir, &Request::RiakStatus).await.unwrap_or_default();
+    let stats: String = call(data_dir, &ControlRequest::RiakStatus).await.unwrap_or_default();
     Ok(Outcome { text: format!("{stats}\n{}", own.text), ..own })
 }
 
@@ -31,19 +31,19 @@ pub(crate) fn chkconfig(own: Outcome) -> Outcome {
 pub(crate) async fn bucket_type(command: &BucketTypeCommand, data_dir: &Path) -> Result<Outcome, CliError> {
     let mut hidden: Vec<String> = Vec::new();
     if let BucketTypeCommand::List { json: false } | BucketTypeCommand::Status { json: false, .. } = command {
-        hidden = call(data_dir, &Request::UnusedTypes).await?;
+        hidden = call(data_dir, &ControlRequest::UnusedTypes).await?;
     }
     bucket_type::run_without(command, data_dir, &hidden).await
 }
 
 /// The services of Riak that are up.
 pub(crate) async fn services(data_dir: &Path) -> Result<Outcome, CliError> {
-    let NodeState { problem, .. } = call(data_dir, &Request::Node).await?;
+    let NodeState { problem, .. } = call(data_dir, &ControlRequest::Node).await?;
     Ok(Outcome::done(if problem.is_none() { "[riak_kv,riak_pipe]\n" } else { "[]\n" }))
 }
 
 /// There is no ring, so a server that runs has no handoffs.
 pub(crate) async fn transfers(data_dir: &Path) -> Result<Outcome, CliError> {
-    call::<NodeState>(data_dir, &Request::Node).await?;
+    call::<NodeState>(data_dir, &ControlRequest::Node).await?;
     Ok(Outcome::done("No transfers active\n\nActive Transfers:\n\n"))
 }

@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 use super::connection::read_password;
 use super::outcome::FAILED;
 use super::{CliError, Outcome};
-use crate::admin::control::{self, ControlReply, Request, SecurityWords};
+use crate::admin::control::{self, ControlReply, ControlRequest, SecurityWords};
 
 #[derive(Debug, Clone, Subcommand)]
 #[command(after_help = "\
@@ -21,7 +21,7 @@ Examples:
   ombak security grant riak_kv.get,riak_kv.put on maps users to staff
   ombak security enable --check
   ombak security print-grants alice")]
-pub enum SecurityCommand {
+pub(crate) enum SecurityCommand {
     /// Show whether security is enabled
     Status,
     /// Enable security, so that clients must log in
@@ -148,7 +148,7 @@ pub enum SecurityCommand {
 
 /// The ways to give a password that do not show it in the list of processes.
 #[derive(Debug, Clone, Args)]
-pub struct PasswordArgs {
+pub(crate) struct PasswordArgs {
     /// Read the password from the first line of a file
     #[arg(long, value_name = "FILE", conflicts_with = "ask_password")]
     password_file: Option<PathBuf>,
@@ -189,7 +189,7 @@ fn ask_twice<P: PartialEq>(mut ask: impl FnMut(&str) -> io::Result<P>) -> io::Re
 }
 
 pub(crate) async fn run(command: &SecurityCommand, data_dir: &Path) -> Result<Outcome, CliError> {
-    let request = Request::Security { words: SecurityWords::new(words(command)?) };
+    let request = ControlRequest::Security { words: SecurityWords::new(words(command)?) };
     let mut replies = control::send(data_dir, &request).await?;
     let mut printed = String::new();
     loop {

@@ -7,14 +7,14 @@ use clap::Args;
 use crate::admin::config::Flags;
 
 /// Flags of `serve`. They take precedence over the environment and the file.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Examples:
   ombak serve
   ombak --data-dir /var/lib/ombak serve --pbc 0.0.0.0:8087
   ombak serve --pbc-preview 127.0.0.1:8088
   OMBAK_LOG=debug ombak serve --pbc 127.0.0.1:8087 --pbc '[::1]:8087'")]
-pub struct ServeArgs {
+pub(crate) struct ServeArgs {
     /// Listen address for Riak's Protocol Buffers API; may be repeated [default: 127.0.0.1:8087]
     #[arg(long = "pbc", value_name = "ADDR")]
     pub pbc_listen: Vec<String>,
@@ -31,23 +31,15 @@ pub struct ServeArgs {
     /// modules]
     #[arg(long, value_name = "FILTER")]
     pub log: Option<String>,
-}
-
-/// All flags of `serve`. [`ServeArgs`] is public and cannot gain fields.
-#[derive(Debug, Args)]
-pub(crate) struct ServeCommand {
-    #[command(flatten)]
-    pub(crate) args: ServeArgs,
     /// Additional Protocol Buffers listen address for clients that send map updates in the preview layout. In that
     /// layout, the MapOp field numbers are adds = 1, removes = 2 and updates = 3
     #[arg(long = "pbc-preview", value_name = "ADDR|off")]
-    pub(crate) pbc_preview_listen: Option<String>,
+    pub pbc_preview_listen: Option<String>,
 }
 
 impl ServeArgs {
     pub(crate) fn flags(&self, data_dir: Option<PathBuf>) -> Flags {
-        let Self { pbc_listen, http_listen, grpc_listen, node_name, log } = self;
-        let [http_listen, grpc_listen, node_name, log] = [http_listen, grpc_listen, node_name, log].map(Clone::clone);
-        Flags { data_dir, pbc_listen: pbc_listen.clone(), http_listen, grpc_listen, node_name, log }
+        let Self { pbc_listen, http_listen, grpc_listen, node_name, log, pbc_preview_listen } = self.clone();
+        Flags { data_dir, pbc_listen, pbc_preview_listen, http_listen, grpc_listen, node_name, log }
     }
 }

@@ -11,12 +11,12 @@ use super::node::TimeoutArgs;
 use super::outcome::PROBLEM;
 use super::status_summary::{memory_advice, summary};
 use super::{CliError, Outcome};
-use crate::admin::control::{self, ControlReply, Notice, Request};
+use crate::admin::control::{self, ControlReply, ControlRequest, Notice};
 use crate::support::telemetry::health::RESUMES_BY_ITSELF;
 
 /// Arguments of `status`.
 #[derive(Debug, Args)]
-pub struct StatusArgs {
+pub(crate) struct StatusArgs {
     /// Print JSON that includes all metrics
     #[arg(long)]
     pub(super) json: bool,
@@ -32,19 +32,19 @@ pub(crate) async fn run(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, C
 }
 
 pub(super) async fn report(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, CliError> {
-    let mut reply = control::ask(data_dir, &Request::Status).await?;
+    let mut reply = control::ask(data_dir, &ControlRequest::Status).await?;
     if let ControlReply::Failed { .. } = reply
-        && let Ok(status @ ControlReply::Status { .. }) = control::ask(data_dir, &Request::StartupStatus).await
+        && let Ok(status @ ControlReply::Status { .. }) = control::ask(data_dir, &ControlRequest::StartupStatus).await
     {
         reply = status;
     }
-    let notices: Vec<Notice> = match call(data_dir, &Request::Notices).await {
+    let notices: Vec<Notice> = match call(data_dir, &ControlRequest::Notices).await {
         // Earlier releases refuse this request.
         Err(CliError::Failed { .. }) => Vec::new(),
         notices => notices?,
     };
     let data_dir = data_dir.display();
-    let ControlReply::Status { version, process_id, uptime_ms, doors, writes, syncs, measures, metrics, failure } =
+    let ControlReply::Status { version, process_id, uptime_ms, listeners, writes, syncs, measures, metrics, failure } =
         reply
     else {
         return Err(CliError::of_reply(reply));
@@ -59,7 +59,7 @@ pub(super) async fn report(args: &StatusArgs, data_dir: &Path) -> Result<Outcome
             "version": version,
             "process_id": process_id,
             "uptime_seconds": uptime_s,
-            "serves": doors,
+            "serves": listeners,
             "failure": failure,
             "damaged_files": damaged,
             "notices": notices,
@@ -67,8 +67,8 @@ pub(super) async fn report(args: &StatusArgs, data_dir: &Path) -> Result<Outcome
         });
         return Ok(Outcome { text: format!("{status:#}\n"), exit_code, ..Outcome::default() });
     }
-    let doors: String = doors.iter().map(|door| format!("serves {door}\n")).collect();
-    let mut counts = doors;
+    let listeners: String = listeners.iter().map(|listener| format!("serves {listener}\n")).collect();
+    let mut counts = listeners;
     for Notice { name, text, problem } in notices {
         counts.push_str(&format!("{name}: {text}\n"));
         counts.extend(problem.map(|problem| format!("{name}: PROBLEM: {problem}\n")));

@@ -13,7 +13,7 @@ use clap::Args;
 use super::CliError;
 use super::connection::{Server, ServerArgs};
 use super::mistaken_type::{BareName, warn_if_type};
-use crate::admin::config::Effective;
+use crate::admin::config::Settings;
 use crate::api::pbc::client::Client;
 use crate::domain::context::{CausalContext, ObjectIdentity};
 use crate::domain::key::{self, BucketName};
@@ -30,7 +30,7 @@ pub(super) struct Target {
 
 /// The bucket of a command.
 #[derive(Debug, Args)]
-pub struct BucketArgs {
+pub(crate) struct BucketArgs {
     /// Bucket type and bucket name. Omit TYPE/ to use the `default` type
     #[arg(value_name = "TYPE/BUCKET")]
     bucket: OsString,
@@ -85,11 +85,11 @@ impl BucketArgs {
     }
 
     /// Connects over Protocol Buffers, and warns if the argument is the name of a bucket type.
-    pub(super) async fn connect(&self, args: &ServerArgs, effective: &Effective) -> Result<Client, CliError> {
-        let mut client = args.server(effective).await?.connect_to_any_role().await?;
+    pub(super) async fn connect(&self, args: &ServerArgs, settings: &Settings) -> Result<Client, CliError> {
+        let mut client = args.server(settings).await?.connect_to_any_role().await?;
         let Some(name) = BareName::of(&self.bucket) else { return Ok(client) };
         // Over PBC, asking for a missing type counts as a failed request.
-        let is_checked = args.host.is_none() && name.check_locally(&effective.config.data_dir).await;
+        let is_checked = args.host.is_none() && name.check_locally(&settings.config.data_dir).await;
         if !is_checked {
             name.check_over_pbc(&mut client).await?;
         }
@@ -129,8 +129,8 @@ impl Target {
         self.object.object()
     }
 
-    pub(super) async fn connect(&self, effective: &Effective) -> Result<Client, CliError> {
-        self.object.bucket.connect(&self.server, effective).await
+    pub(super) async fn connect(&self, settings: &Settings) -> Result<Client, CliError> {
+        self.object.bucket.connect(&self.server, settings).await
     }
 }
 

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::call::call;
 use super::output::write;
 use super::{CliError, Outcome, top_text};
-use crate::admin::control::{Request, explain_unsupported};
+use crate::admin::control::{ControlRequest, explain_unsupported};
 use crate::domain::printable;
 use crate::support::telemetry::top::snapshot::Snapshot;
 
@@ -37,7 +37,7 @@ pub(crate) struct TopArgs {
 
 pub(crate) async fn run(args: &TopArgs, data_dir: &Path) -> Result<Outcome, CliError> {
     loop {
-        let snapshot: Snapshot = call(data_dir, &Request::Top).await.map_err(|error| match error {
+        let snapshot: Snapshot = call(data_dir, &ControlRequest::Top).await.map_err(|error| match error {
             CliError::Failed { reason } => CliError::failed(explain_unsupported(reason, "`ombak top`")),
             error => error,
         })?;

@@ -119,19 +119,19 @@ fn tables(snapshot: &Snapshot) -> Vec<Table> {
     let bucket = |busy: &Busy| format!("{}{}", if busy.atomix { "Atomix map " } else { "" }, busy.bucket);
     let requests = snapshot.requests.iter().map(|kind| {
         let Rate { per_second, p50_us, p99_us } = kind.rate.rate;
-        let name = format!("{} {}", kind.door, kind.request);
+        let name = format!("{} {}", kind.protocol, kind.request);
         [rate(per_second), rate(kind.rate.errors_per_second), latency(p50_us), latency(p99_us), name]
     });
     let buckets = snapshot.busiest_buckets.iter().map(|busy| [rate(busy.per_second), bucket(busy)]);
     let keys = snapshot.busiest_keys.iter().map(|busy| [rate(busy.per_second), bucket(busy), optional(&busy.key)]);
     let clients = snapshot.clients.iter().map(|group| {
         let connections = group.connections.to_string();
-        [rate(group.per_second), connections, optional(&group.address), group.door.clone(), optional(&group.user)]
+        [rate(group.per_second), connections, optional(&group.address), group.protocol.clone(), optional(&group.user)]
     });
     let running = snapshot.running.iter().map(|request| {
         let bucket = request.bucket.as_ref().map(|bucket| format!(" {bucket}")).unwrap_or_default();
         let state = if request.waits_for_durability { "syncing" } else { "running" };
-        let name = format!("{} {}{bucket}", request.door, request.request);
+        let name = format!("{} {}{bucket}", request.protocol, request.request);
         [duration(request.seconds), state.to_owned(), optional(&request.client), optional(&request.user), name]
     });
     let background = snapshot.background.iter().map(|work| {

@@ -10,7 +10,7 @@ use super::fetch::print;
 use super::output::warn;
 use super::target::{ObjectName, Target, parse_context, parse_quorum, read_text};
 use super::{CliError, Outcome};
-use crate::admin::config::{Effective, MapOpLayout};
+use crate::admin::config::{MapOpLayout, Settings};
 use crate::api::json::operation::Parser;
 use crate::api::pbc::client::{Client, ClientError, DtFetchReq, DtUpdateReq};
 use crate::domain::cell::FieldName;
@@ -43,7 +43,7 @@ Examples:
   ombak update counters/pages home 1 --return-body
   ombak update sets/carts alice '{\"add\": [\"milk\"]}'
   ombak update maps/users alice '{\"remove\": [\"old_register\"]}' --context AQID...")]
-pub struct UpdateArgs {
+pub(crate) struct UpdateArgs {
     #[command(flatten)]
     target: Target,
     /// Update to apply, written as JSON, or - to read standard input
@@ -71,15 +71,15 @@ fn data_type_names() -> impl TypedValueParser<Value = DataType> {
         .try_map(|name| DataType::from_name(name.as_bytes()).ok_or("is not a data type"))
 }
 
-pub(crate) async fn run(args: &UpdateArgs, effective: &Effective) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &UpdateArgs, settings: &Settings) -> Result<Outcome, CliError> {
     let name = args.target.object()?;
     let text = &read_text("OPERATION", &args.operation)?;
     // If the data type is given, a malformed operation is refused before the connection is opened.
     let parse = |data_type| Parser::CLIENT.parse_update_or_delete(data_type, text).map(|parsed| (data_type, parsed));
     let ((data_type, (operation, context, conditions)), mut client) = match args.datatype {
-        Some(given) => (parse(given)?, args.target.connect(effective).await?),
+        Some(given) => (parse(given)?, args.target.connect(settings).await?),
         None => {
-            let mut client = args.target.connect(effective).await?;
+            let mut client = args.target.connect(settings).await?;
             (parse(ask_datatype(&mut client, &name).await?)?, client)
         }
     };
@@ -89,7 +89,7 @@ pub(crate) async fn run(args: &UpdateArgs, effective: &Effective) -> Result<Outc
             reason: "this option cannot be used when the JSON operation already contains a context".to_owned(),
         });
     }
-    if effective.config.map_op_layout == MapOpLayout::Preview && matches!(operation, Some(Operation::Map(_))) {
+    if settings.config.map_op_layout == MapOpLayout::Preview && matches!(operation, Some(Operation::Map(_))) {
         let reason = "the server would misread this map update, because map_op_layout is \"preview\" and \
              `ombak update` cannot send that layout. Send the update with `ombak pbc call --preview` instead";
         match args.target.server.host {

@@ -13,7 +13,7 @@ use super::http_client::{Break, HttpClient, PAUSE, in_time, lost, problem};
 use super::output::{escaped, warn, write};
 use super::target::ObjectArgs;
 use super::{CliError, Outcome};
-use crate::admin::config::Effective;
+use crate::admin::config::Settings;
 use crate::api::json::url_name::segment;
 
 /// No event of Ombak is so large.
@@ -33,7 +33,7 @@ Examples:
   ombak watch maps/users alice
   ombak watch maps/users alice --events 1"
 )]
-pub struct WatchArgs {
+pub(crate) struct WatchArgs {
     #[command(flatten)]
     object: ObjectArgs,
     /// Exit after this many events
@@ -43,10 +43,10 @@ pub struct WatchArgs {
     server: ServerArgs,
 }
 
-pub(crate) async fn run(args: &WatchArgs, effective: &Effective) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &WatchArgs, settings: &Settings) -> Result<Outcome, CliError> {
     let name = args.object.object()?;
     let [bucket_type, bucket, key] = [&name.bucket_type, &name.bucket, &name.key].map(|name| segment(name));
-    let server = args.server.http_server(effective).await?;
+    let server = args.server.http_server(settings).await?;
     args.object.bucket.check_over_http(&server).await;
     let mut watcher = Watcher {
         path: format!("/v1/types/{bucket_type}/buckets/{bucket}/keys/{key}/watch"),

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use percent_encoding::percent_decode_str;
 
-use super::keys::{Config, ExtraConfig};
+use super::keys::Config;
 use super::values::StoreKind;
 
 /// The place of an archive.
@@ -52,41 +52,41 @@ pub(crate) fn parse_history(text: &str) -> Result<u64, String> {
     number.ok_or_else(|| "must be 16 hexadecimal digits, as shown by `ombak archive status`".to_owned())
 }
 
-pub(super) fn check(config: &Config, extra: &ExtraConfig) -> Result<(), (&'static str, String)> {
+pub(super) fn check(config: &Config) -> Result<(), (&'static str, String)> {
     let refuse = |key, reason: &str| Err((key, reason.to_owned()));
-    for (key, url) in [("archive_url", &extra.archive_url), ("standby_of_archive", &extra.standby_of_archive)] {
+    for (key, url) in [("archive_url", &config.archive_url), ("standby_of_archive", &config.standby_of_archive)] {
         if !url.is_empty() {
             ArchiveUrl::parse(url).map_err(|reason| (key, reason))?;
         }
     }
     for (key, value, least) in [
-        ("archive_interval_ms", extra.archive_interval_ms.into(), 50),
-        ("archive_retention_ms", extra.archive_retention_ms, 1000),
-        ("archive_base_interval_ms", extra.archive_base_interval_ms, 1000),
-        ("archive_backlog_bytes_max", extra.archive_backlog_bytes_max, 1024 * 1024),
+        ("archive_interval_ms", config.archive_interval_ms.into(), 50),
+        ("archive_retention_ms", config.archive_retention_ms, 1000),
+        ("archive_base_interval_ms", config.archive_base_interval_ms, 1000),
+        ("archive_backlog_bytes_max", config.archive_backlog_bytes_max, 1024 * 1024),
     ] {
         if value < least {
             return Err((key, format!("must be at least {least}")));
         }
     }
-    if !extra.standby_of_history.is_empty() {
-        parse_history(&extra.standby_of_history).map_err(|reason| ("standby_of_history", reason))?;
+    if !config.standby_of_history.is_empty() {
+        parse_history(&config.standby_of_history).map_err(|reason| ("standby_of_history", reason))?;
     }
-    let is_standby = !extra.standby_of_archive.is_empty();
+    let is_standby = !config.standby_of_archive.is_empty();
     match () {
-        () if !extra.archive_url.is_empty() && config.store != StoreKind::Embedded => {
+        () if !config.archive_url.is_empty() && config.store != StoreKind::Embedded => {
             refuse("archive_url", "requires the embedded store; with Cassandra, use `ombak backup`")
         }
-        () if is_standby && extra.is_member() => {
+        () if is_standby && config.is_member() => {
             refuse("standby_of_archive", "a member of a group cannot be a standby")
         }
-        () if !is_standby && !extra.standby_of_history.is_empty() => {
+        () if !is_standby && !config.standby_of_history.is_empty() => {
             refuse("standby_of_history", "requires standby_of_archive")
         }
-        () if !is_standby && extra.standby_without_atomix_maps => {
+        () if !is_standby && config.standby_without_atomix_maps => {
             refuse("standby_without_atomix_maps", "requires standby_of_archive")
         }
-        () if extra.archive_s3_instance_role && !extra.archive_s3_credentials_file.as_os_str().is_empty() => {
+        () if config.archive_s3_instance_role && !config.archive_s3_credentials_file.as_os_str().is_empty() => {
             refuse("archive_s3_instance_role", "cannot be used together with archive_s3_credentials_file")
         }
         () => Ok(()),

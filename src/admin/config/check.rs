@@ -1,6 +1,6 @@
 //! Checks the range of each value, and whether the limits fit each other.
 
-use super::keys::{Config, ExtraConfig};
+use super::keys::Config;
 use super::values::{OFF, Replicas, StoreKind, keyspace_by_n_val};
 
 /// Riak has the same upper limit, because it treats a longer length as an error.
@@ -8,33 +8,28 @@ const FRAME_BYTES_MAX: u64 = 0x7FFF_FFFB;
 /// The largest limit on the size of an object.
 pub(super) const OBJECT_BYTES_MAX: u64 = FRAME_BYTES_MAX / 2;
 
-/// Checks the keys that [`Config`] does not have, except those of proxies and groups.
-pub(super) fn check_extra(extra: &ExtraConfig) -> Result<(), (&'static str, String)> {
-    let preview = &extra.pbc_preview_listen;
-    if preview != OFF && !is_host_and_port(preview) {
-        let reason =
-            format!("`{preview}` is not a valid address: use \"off\" or HOST:PORT, for example 127.0.0.1:8088");
-        return Err(("pbc_preview_listen", reason));
-    }
-    if preview != OFF && !extra.serves_riak() {
-        return Err((
-            "pbc_preview_listen",
-            "requires group_local_objects when the server is a group member".to_owned(),
-        ));
-    }
-    in_range("idempotency_retention_ms", extra.idempotency_retention_ms, 1, 48 * 3_600_000)?;
-    in_range("search_retention_ms", extra.search_retention_ms, 1000, 366 * 24 * 3_600_000)?;
-    if extra.watch_interval_ms < 50 {
-        return Err(("watch_interval_ms", "must be at least 50".to_owned()));
-    }
-    Ok(())
-}
-
 /// Checks all values. Every room relies on them without further checks.
 ///
 /// # Errors
 /// The first key whose value is wrong, with the reason.
 pub(super) fn check(config: &Config) -> Result<(), (&'static str, String)> {
+    let preview = &config.pbc_preview_listen;
+    if preview != OFF && !is_host_and_port(preview) {
+        let reason =
+            format!("`{preview}` is not a valid address: use \"off\" or HOST:PORT, for example 127.0.0.1:8088");
+        return Err(("pbc_preview_listen", reason));
+    }
+    if preview != OFF && !config.serves_riak() {
+        return Err((
+            "pbc_preview_listen",
+            "requires group_local_objects when the server is a group member".to_owned(),
+        ));
+    }
+    in_range("idempotency_retention_ms", config.idempotency_retention_ms, 1, 48 * 3_600_000)?;
+    in_range("search_retention_ms", config.search_retention_ms, 1000, 366 * 24 * 3_600_000)?;
+    if config.watch_interval_ms < 50 {
+        return Err(("watch_interval_ms", "must be at least 50".to_owned()));
+    }
     if config.pbc_listen.is_empty() {
         return Err(("pbc_listen", "needs at least one address".to_owned()));
     }

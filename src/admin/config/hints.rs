@@ -1,6 +1,6 @@
 //! Says what was probably meant by an unknown key, or by a file that is no TOML.
 
-use super::keys::{SECTION, all_key_docs};
+use super::keys::{SECTION, key_docs};
 use super::riak::keys::counterpart;
 
 /// What to write in place of an unknown key. The parts of a key inside a table are joined with dots.
@@ -17,7 +17,7 @@ pub(super) fn for_unknown_key(key: &str) -> String {
     // Shared pairs of letters find words that are missing or in another order. The edit distance finds slips.
     let similarity =
         |known: &str| strsim::sorensen_dice(key, known) + strsim::normalized_damerau_levenshtein(key, known) / 2.0;
-    let nearest = all_key_docs().map(|(known, _)| known).max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
+    let nearest = key_docs().map(|(known, _)| known).max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
     format!("the nearest known key is `{}`", nearest.unwrap_or_default())
 }
 
@@ -56,5 +56,5 @@ fn assignment(line: &str) -> Option<(&str, &str)> {
 }
 
 fn is_known(key: &str) -> bool {
-    all_key_docs().any(|(known, _)| known == key)
+    key_docs().any(|(known, _)| known == key)
 }

@@ -16,30 +16,25 @@ pub(super) const SECTION: &str = "bucket_defaults";
 
 /// Declares each key once. So the struct, its defaults and the table of meanings always have the same keys.
 macro_rules! config_keys {
-    ($(#[$meta:meta])* $name:ident, $docs:ident; $($(#[serde($($serde:tt)+)])? $key:ident: $type:ty = $default:expr, $doc:literal;)*) => {
+    ($($(#[serde($($serde:tt)+)])? $key:ident: $type:ty = $default:expr, $doc:literal;)*) => {
+        /// The value of every key.
         #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(deny_unknown_fields)]
-        $(#[$meta])*
-        pub struct $name {
+        pub struct Config {
             $(#[doc = $doc] $(#[serde($($serde)+)])? pub $key: $type,)*
         }
 
-        impl Default for $name {
+        impl Default for Config {
             fn default() -> Self {
                 Self { $($key: $default,)* }
             }
         }
 
-        pub(super) const $docs: &[(&str, &str)] = &[$((stringify!($key), $doc),)*];
+        const KEY_DOCS: &[(&str, &str)] = &[$((stringify!($key), $doc),)*];
     };
 }
 
 config_keys! {
-    /// The keys of release 0.1.1. [`load`](super::load) has checked the values.
-    ///
-    /// Programs may build it with a literal, so it gets no new fields. Later keys are in [`ExtraConfig`].
-    Config, KEY_DOCS;
-
     data_dir: PathBuf = PathBuf::from("./ombak-data"),
         "Directory that contains the store and the control socket. It is created if it does not exist. A relative path is resolved from the current directory.";
     store: StoreKind = StoreKind::Embedded,
@@ -333,13 +328,6 @@ config_keys! {
          context, the client's sampling decision applies instead.";
     worker_threads: usize = 0,
         "Number of threads that serve requests. 0 means one per CPU.";
-}
-
-config_keys! {
-    /// The keys that [`Config`] does not have. Each new key goes here.
-    #[non_exhaustive]
-    ExtraConfig, EXTRA_KEY_DOCS;
-
     pbc_preview_listen: String = "off".to_owned(),
         "Address (HOST:PORT) of an additional Protocol Buffers listener, or \"off\". This listener decodes every MapOp with the preview layout (adds = 1, removes = 2, updates = 3).";
     allow_anonymous: bool = true,
@@ -458,11 +446,7 @@ config_keys! {
          the Cassandra store does not support Atomix maps.";
 }
 
-/// Every key of [`Config`] with its meaning, in the order in which they are shown.
-pub fn key_docs() -> &'static [(&'static str, &'static str)] {
-    KEY_DOCS
-}
-
-pub(super) fn all_key_docs() -> impl Iterator<Item = (&'static str, &'static str)> {
-    KEY_DOCS.iter().chain(EXTRA_KEY_DOCS).copied()
+/// Every key with its meaning, in the order in which they are shown.
+pub fn key_docs() -> impl Iterator<Item = (&'static str, &'static str)> {
+    KEY_DOCS.iter().copied()
 }

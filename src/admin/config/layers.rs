@@ -9,15 +9,14 @@ use serde::Serialize;
 
 use super::error::{ConfigError, Origin};
 use super::hints;
-use super::keys::{Config, ExtraConfig, SECTION};
-use crate::support::sorting::CollectTree;
+use super::keys::{Config, SECTION};
 use crate::support::text_file;
 
 /// The configuration file that is read from the current directory if no other one is named.
-pub const FILE_NAME_DEFAULT: &str = "ombak.toml";
+pub(crate) const FILE_NAME_DEFAULT: &str = "ombak.toml";
 
 /// The prefix of all environment variables that set keys.
-pub const ENV_PREFIX: &str = "OMBAK_";
+pub(crate) const ENV_PREFIX: &str = "OMBAK_";
 
 /// The variable that names the file. It is no key. An empty value only keeps commands from reading the installed file.
 pub(super) const FILE_VARIABLE: &str = "OMBAK_CONFIG";
@@ -66,6 +65,9 @@ pub struct Flags {
     /// `--pbc`
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub pbc_listen: Vec<String>,
+    /// `--pbc-preview`
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pbc_preview_listen: Option<String>,
     /// `--http`
     #[serde(skip_serializing_if = "Option::is_none")]
     pub http_listen: Option<String>,
@@ -110,8 +112,7 @@ impl Layer {
     }
 
     pub(super) fn defaults() -> Self {
-        let parts = [to_dict(&Config::default()), to_dict(&ExtraConfig::default())];
-        Self { source: LayerSource::Default, values: parts.into_iter().flatten().flatten().collect_tree() }
+        Self { source: LayerSource::Default, values: to_dict(&Config::default()).unwrap_or_default() }
     }
 }
 

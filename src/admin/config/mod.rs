@@ -19,58 +19,36 @@ mod riak;
 mod values;
 
 use std::fmt::Write as _;
-use std::ops::Deref;
 
 use figment::value::{Dict, Value};
-use serde::de::DeserializeOwned;
 
-use self::check::{check, check_extra};
-use self::keys::{EXTRA_KEY_DOCS, KEY_DOCS, SECTION, all_key_docs};
-use self::layers::{Layer, LayerSource, env_layer, file_layer, flag_layer, text_layer, to_dict};
+use self::check::check;
+use self::keys::SECTION;
+use self::layers::{Layer, LayerSource, env_layer, file_layer, flag_layer, text_layer};
 use self::normalize::normalize;
 
 pub(crate) use self::archive::{ArchiveUrl, parse_history};
 pub(crate) use self::bucket_types::{Declaration, declarations, with_durations_in_ms};
-pub use self::error::{ConfigError, Origin};
+pub use self::error::ConfigError;
+pub(crate) use self::error::Origin;
 pub(crate) use self::group::parse_partitions;
-pub use self::keys::{Config, ExtraConfig, key_docs};
-pub use self::layers::{ENV_PREFIX, FILE_NAME_DEFAULT, Flags, Sources};
+pub use self::keys::{Config, key_docs};
+pub(crate) use self::layers::{ENV_PREFIX, FILE_NAME_DEFAULT};
+pub use self::layers::{Flags, Sources};
 pub(crate) use self::riak::{check_companions, convert_riak_conf};
-pub use self::values::{
+pub(crate) use self::values::{
     ConditionScope, DeleteMode, Durability, LogFormat, MapOpLayout, OFF, PasswordHash, Replicas, StoreKind,
     WritingDatacenters, keyspace_by_n_val,
 };
 
-/// Keys of earlier releases, with their successors. They are accepted, and have no effect.
-const DEPRECATED_KEYS: [(&str, &str); 1] = [("unapplied_size_bytes_max", "store_memory_bytes_max")];
-
-/// The checked configuration, with the layer that set each value.
+/// The checked configuration of a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Effective {
-    /// The values.
-    pub config: Config,
-    /// The layer of each key, in the order of [`key_docs`]. Other keys follow, if they are set.
-    pub origins: Vec<(&'static str, Origin)>,
-}
-
-/// The whole configuration: an [`Effective`], and the keys that its [`Config`] does not have.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Settings {
-    /// The keys of [`Config`], and the layers of all keys.
-    pub effective: Effective,
-    /// The other keys.
-    pub extra: ExtraConfig,
+    pub(crate) config: Config,
+    /// The layer of each key that is set.
+    origins: Vec<(&'static str, Origin)>,
     /// Whether a configuration file was read.
     pub(crate) has_file: bool,
-}
-
-/// Does the same as [`Settings::load`], but leaves out the values of [`ExtraConfig`].
-///
-/// # Errors
-/// Those of [`Settings::load`].
-pub fn load(sources: &Sources) -> Result<Effective, ConfigError> {
-    Settings::load(sources).map(|settings| settings.effective)
 }
 
 impl Settings {
@@ -83,13 +61,10 @@ impl Settings {
         Self::of_layers(file.into_iter().chain([env, flags]), sources)
     }
 
-    /// Like [`Self::load`], for a command. This also finds the installed file, and takes the value of `--pbc-preview`.
-    pub(crate) fn load_with(sources: &Sources, pbc_preview_listen: Option<String>) -> Result<Self, ConfigError> {
-        let (env, mut flags) = (env_layer(sources)?, flag_layer(&sources.flags)?);
+    /// Loads the settings of a command, which also finds the file of the installed server.
+    pub(crate) fn of_command(sources: &Sources) -> Result<Self, ConfigError> {
+        let (env, flags) = (env_layer(sources)?, flag_layer(&sources.flags)?);
         let file = installed::file_layer(sources, [&flags, &env])?;
-        if let Some(address) = pbc_preview_listen {
-            flags.values.insert("pbc_preview_listen".to_owned(), address.into());
-        }
         Self::of_layers(file.into_iter().chain([env, flags]), sources)
     }
 
@@ -102,13 +77,13 @@ impl Settings {
     /// Merges these layers over the defaults. `sources` only tells where paths begin.
     fn of_layers(layers: impl IntoIterator<Item = Layer>, sources: &Sources) -> Result<Self, ConfigError> {
         let defaults = Layer::defaults();
-        let mut origins: Vec<_> = KEY_DOCS.iter().map(|(key, _)| (*key, Origin::Default)).collect();
+        let mut origins: Vec<(&str, Origin)> = Vec::new();
         let (mut values, mut has_file) = (Dict::new(), false);
         for layer in layers {
             has_file |= matches!(layer.source, LayerSource::File(_));
             for (key, value) in layer.values {
                 let origin = layer.source.origin(&key);
-                let Some((known, _)) = Self::key_docs().chain(DEPRECATED_KEYS).find(|(known, _)| *known == key) else {
+                let Some((known, _)) = key_docs().find(|(known, _)| *known == key) else {
                     return Err(ConfigError::UnknownKey { key: dotted(key, &value), origin });
                 };
                 values.insert(key, value);
@@ -127,15 +102,21 @@ impl Settings {
             };
             values.insert(key, value);
         }
-        let mut config: Config = extract(&values, KEY_DOCS, &origins)?;
-        let extra = extract(&values, EXTRA_KEY_DOCS, &origins)?;
+        let key = |error: &figment::Error| error.path.first().cloned().unwrap_or_default();
+        let mut config: Config = Value::from(values)
+            .deserialize()
+            .map_err(|error| bad_value(&origins, &key(&error), error.kind.to_string()))?;
         defaults::adjust(&mut config, |key| origin_of(&origins, key) != Origin::Default);
-        check(&config).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
-        proxies::check(&config, &extra).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
-        check_extra(&extra).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
-        archive::check(&config, &extra).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
-        group::check(&config, &extra).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
-        Ok(Self { effective: Effective { config, origins }, extra, has_file })
+        for check in [check, proxies::check, archive::check, group::check] {
+            check(&config).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
+        }
+        Ok(Self { config, origins, has_file })
+    }
+
+    /// Settings in which only these keys count as set.
+    #[cfg(test)]
+    pub(crate) fn of_config(config: Config, set_keys: &[&'static str]) -> Self {
+        Self { config, origins: set_keys.iter().map(|key| (*key, Origin::Flag)).collect(), has_file: false }
     }
 
     /// Refuses to fill the data directory of the installed service as another user.
@@ -143,68 +124,17 @@ impl Settings {
         installed::check_service_user(&self.config.data_dir, self.origin("data_dir"))
     }
 
-    /// Every key with its meaning, in the order in which they are shown.
-    pub fn key_docs() -> impl Iterator<Item = (&'static str, &'static str)> {
-        all_key_docs()
-    }
-
-    /// Does the same as [`Effective::to_toml`], with all keys.
-    pub fn to_toml(&self) -> String {
-        self.effective.to_toml_with(toml::Table::try_from(&self.extra).unwrap_or_default(), false)
-    }
-
-    /// Like [`Self::to_toml`], but only with the keys that a file, a variable or a flag has set.
-    pub(crate) fn changes_to_toml(&self) -> String {
-        self.effective.to_toml_with(toml::Table::try_from(&self.extra).unwrap_or_default(), true)
-    }
-}
-
-impl From<Effective> for Settings {
-    fn from(effective: Effective) -> Self {
-        Self { effective, extra: ExtraConfig::default(), has_file: false }
-    }
-}
-
-impl Deref for Settings {
-    type Target = Effective;
-
-    fn deref(&self) -> &Effective {
-        &self.effective
-    }
-}
-
-impl Effective {
-    /// A configuration that a program has made. Values other than the defaults count as flags.
-    pub(crate) fn of(config: Config) -> Self {
-        let (values, defaults) = (to_dict(&config).unwrap_or_default(), Layer::defaults().values);
-        let origin = |key: &str| if values.get(key) == defaults.get(key) { Origin::Default } else { Origin::Flag };
-        Self { config, origins: KEY_DOCS.iter().map(|(key, _)| (*key, origin(key))).collect() }
-    }
-
     /// The layer that has set a key.
     pub(crate) fn origin(&self, key: &str) -> Origin {
         origin_of(&self.origins, key)
     }
 
-    /// One line about the deprecated keys that are set, if there are any.
-    pub(crate) fn deprecation_warning(&self) -> Option<String> {
-        let warning = |(key, origin): &(&str, Origin)| {
-            let (_, successor) = DEPRECATED_KEYS.iter().find(|(deprecated, _)| deprecated == key)?;
-            Some(format!("key `{key}` ({origin}) is deprecated and has no effect: `{successor}` replaces it"))
-        };
-        let warnings: Vec<_> = self.origins.iter().filter_map(warning).collect();
-        (!warnings.is_empty()).then(|| warnings.join("; "))
-    }
-
     /// The configuration as a TOML file with the same values. Comments give the meaning and the layer of each.
-    pub fn to_toml(&self) -> String {
-        self.to_toml_with(toml::Table::new(), false)
-    }
-
-    fn to_toml_with(&self, mut values: toml::Table, only_set_keys: bool) -> String {
-        values.extend(toml::Table::try_from(&self.config).unwrap_or_default());
+    #[doc(hidden)]
+    pub fn to_toml(&self, only_set_keys: bool) -> String {
+        let values = toml::Table::try_from(&self.config).unwrap_or_default();
         let (mut text, mut section) = (String::new(), String::new());
-        for (key, doc) in Settings::key_docs() {
+        for (key, doc) in key_docs() {
             let origin = self.origin(key);
             if let Some(value) = values.get(key).filter(|_| !only_set_keys || origin != Origin::Default) {
                 let (text, key) = match key.strip_prefix(SECTION) {
@@ -222,18 +152,6 @@ impl Effective {
         }
         if section.is_empty() { text } else { format!("{text}[{SECTION}]\n\n{section}") }
     }
-}
-
-/// Builds the struct that has these keys.
-fn extract<T: DeserializeOwned>(
-    values: &Dict,
-    keys: &[(&str, &str)],
-    origins: &[(&'static str, Origin)],
-) -> Result<T, ConfigError> {
-    let mut values = values.clone();
-    values.retain(|key, _| keys.iter().any(|(known, _)| known == key));
-    let key = |error: &figment::Error| error.path.first().cloned().unwrap_or_default();
-    Value::from(values).deserialize().map_err(|error| bad_value(origins, &key(&error), error.kind.to_string()))
 }
 
 /// The name of a key, or that of the first key inside it if it is a table.

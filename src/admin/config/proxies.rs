@@ -2,12 +2,12 @@
 
 use std::net::IpAddr;
 
-use super::keys::{Config, ExtraConfig};
+use super::keys::Config;
 
 /// Each is the name of a key without `_listen`.
 const LISTENERS: [&str; 6] = ["pbc", "http", "https", "metrics", "grpc", "pbc_preview"];
 
-impl ExtraConfig {
+impl Config {
     /// The networks of `trusted_proxies`: each address with the length of its mask.
     pub(crate) fn trusted_networks(&self) -> impl Iterator<Item = (IpAddr, u8)> {
         self.trusted_proxies.iter().filter_map(|text| network(text))
@@ -21,16 +21,16 @@ impl ExtraConfig {
     }
 }
 
-pub(super) fn check(config: &Config, extra: &ExtraConfig) -> Result<(), (&'static str, String)> {
-    if let Some(text) = extra.trusted_proxies.iter().find(|text| network(text).is_none()) {
+pub(super) fn check(config: &Config) -> Result<(), (&'static str, String)> {
+    if let Some(text) = config.trusted_proxies.iter().find(|text| network(text).is_none()) {
         return Err(("trusted_proxies", format!("`{text}` is not an IP address or a network such as 10.0.0.0/24")));
     }
     let is_listener = |entry: &&String| LISTENERS.contains(&entry.as_str()) || config.pbc_listen.contains(entry);
-    if let Some(entry) = extra.proxy_protocol.iter().find(|entry| !is_listener(entry)) {
+    if let Some(entry) = config.proxy_protocol.iter().find(|entry| !is_listener(entry)) {
         let reason = format!("`{entry}` must be one of {}, or an address from pbc_listen", LISTENERS.join(", "));
         return Err(("proxy_protocol", reason));
     }
-    if !extra.proxy_protocol.is_empty() && extra.trusted_proxies.is_empty() {
+    if !config.proxy_protocol.is_empty() && config.trusted_proxies.is_empty() {
         return Err((
             "proxy_protocol",
             "needs trusted_proxies, which must list the addresses that may send PROXY protocol headers".to_owned(),

@@ -19,13 +19,13 @@ fn sources(file: Option<&str>, env: &[(&str, &str)]) -> (tempfile::TempDir, Sour
 
 fn loaded(file: Option<&str>, env: &[(&str, &str)]) -> Config {
     let (_dir, sources) = sources(file, env);
-    load(&sources).unwrap().config
+    Settings::load(&sources).unwrap().config
 }
 
 /// The error line, with the directory of the test taken out.
 fn refused(file: Option<&str>, env: &[(&str, &str)]) -> String {
     let (dir, sources) = sources(file, env);
-    let line = load(&sources).unwrap_err().to_string();
+    let line = Settings::load(&sources).unwrap_err().to_string();
     assert!(!line.contains('\n'), "more than one line: {line}");
     line.replace(&format!("{}/", dir.path().display()), "")
 }
@@ -36,16 +36,9 @@ fn defaults_stand_alone() {
 }
 
 #[test]
-fn without_layers_a_key_is_set_unless_it_has_its_default() {
-    let mut origins = Effective::of(Config { http_listen: "localhost:1".into(), ..Config::default() }).origins;
-    origins.retain(|(_, origin)| *origin != Origin::Default);
-    assert_eq!(origins, [("http_listen", Origin::Flag)]);
-}
-
-#[test]
 fn every_key_is_documented_and_nothing_else_is() {
     let serialized = toml::Table::try_from(Config::default()).unwrap();
-    let mut documented: Vec<_> = key_docs().iter().map(|(key, _)| *key).collect();
+    let mut documented: Vec<_> = key_docs().map(|(key, _)| key).collect();
     documented.sort_unstable();
     assert_eq!(documented, serialized.keys().collect::<Vec<_>>());
     for (key, doc) in key_docs() {
@@ -59,12 +52,12 @@ fn later_layers_win_and_the_layer_is_remembered() {
     let (dir, mut sources) =
         sources(Some(file), &[("OMBAK_N_VAL_DEFAULT", "1"), ("OMBAK_NODE_NAME", "a@env"), ("OMBAK_LOG", "error")]);
     sources.flags.node_name = Some("a@flag".to_owned());
-    let effective = load(&sources).unwrap();
-    assert_eq!(effective.config.ring_size, 128);
-    assert_eq!(effective.config.n_val_default, 1);
-    assert_eq!(effective.config.node_name, "a@flag");
-    assert_eq!(effective.config.log, "error");
-    let origin = |key| origin_of(&effective.origins, key);
+    let settings = Settings::load(&sources).unwrap();
+    assert_eq!(settings.config.ring_size, 128);
+    assert_eq!(settings.config.n_val_default, 1);
+    assert_eq!(settings.config.node_name, "a@flag");
+    assert_eq!(settings.config.log, "error");
+    let origin = |key| origin_of(&settings.origins, key);
     assert_eq!(origin("ring_size"), Origin::File(dir.path().join(FILE_NAME_DEFAULT)));
     assert_eq!(origin("n_val_default"), Origin::Env("OMBAK_N_VAL_DEFAULT".to_owned()));
     assert_eq!(origin("node_name"), Origin::Flag);
@@ -173,8 +166,8 @@ fn delete_mode_is_a_number_or_a_word() {
 fn what_is_shown_can_be_loaded_again() {
     let (_dir, sources) =
         sources(Some("delete_mode = 'keep'\npbc_listen = ['a:1', 'b:2']\nbucket_defaults.r = 'all'"), &[]);
-    let shown = load(&sources).unwrap();
-    let text = shown.to_toml();
+    let shown = Settings::load(&sources).unwrap();
+    let text = shown.to_toml(false);
     assert!(text.contains("# Set by: default\nring_size = 64\n"), "{text}");
     assert_eq!(loaded(Some(&text), &[]), shown.config);
 }
@@ -349,7 +342,7 @@ fn the_file_must_be_readable_toml() {
     assert!(refused(Some("a = 1\nb = ["), &[]).starts_with("config file ombak.toml, line 2: "));
     let (dir, mut sources) = sources(None, &[]);
     sources.file = Some(dir.path().join("missing.toml"));
-    let line = load(&sources).unwrap_err().to_string();
+    let line = Settings::load(&sources).unwrap_err().to_string();
     assert!(line.starts_with("cannot read config file "), "{line}");
     assert!(line.contains("missing.toml"), "{line}");
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use crate::support::units::parse_duration_in;
 
 /// The value that switches a listener off, in place of its address.
-pub const OFF: &str = "off";
+pub(crate) const OFF: &str = "off";
 
 /// How long the tombstone of a deleted object is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -72,7 +72,7 @@ pub enum ConditionScope {
 }
 
 /// Reads an entry of `cassandra_keyspaces_by_n_val`, such as `5=ombak_n5`.
-pub fn keyspace_by_n_val(entry: &str) -> Option<(u32, &str)> {
+pub(crate) fn keyspace_by_n_val(entry: &str) -> Option<(u32, &str)> {
     let (n_val, keyspace) = entry.split_once('=')?;
     Some((n_val.trim().parse().ok().filter(|n_val| *n_val > 0)?, keyspace.trim()))
 }

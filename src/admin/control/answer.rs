@@ -16,7 +16,7 @@ use super::admin::types::wire_bytes::WireBytes;
 use super::admin::{Admin, AdminError};
 use super::connection::{Connection, Served};
 use super::message::{ControlReply, MapKeyPage, NodeState};
-use super::request::Request;
+use super::request::ControlRequest;
 use super::security::{administer, refusal_without_search};
 use super::{bucket_types, checkpoint, compact, dump_stream, jsonl, merge, monitor, props_warnings, riak, standby};
 use crate::api::riak::{property_json, props_reasons, stats};
@@ -26,8 +26,8 @@ use crate::domain::key::BucketName;
 use crate::domain::props::BucketProps;
 use crate::engine::{EngineError, InspectError, TypeError};
 use crate::group::Group;
-use crate::support::door::Door;
 use crate::support::erlang::print;
+use crate::support::net::Protocol;
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::health::Health;
 use crate::support::telemetry::measure::{DurableCounts, Measure, Value};
@@ -40,7 +40,7 @@ use crate::support::telemetry::{exposition, metrics};
 
 /// The names of the requests in metrics.
 static KINDS: LazyLock<RequestKinds> =
-    LazyLock::new(|| RequestKinds::new(Door::Control.name(), Request::NAMES.iter().copied()));
+    LazyLock::new(|| RequestKinds::new(Protocol::Control.name(), ControlRequest::NAMES.iter().copied()));
 
 /// How long a command waits for the changes of other servers.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -76,10 +76,11 @@ impl Answer {
 }
 
 /// Answers a request of a user, and traces it.
-pub(super) async fn answer(served: &Served, uid: u32, request: Request) -> Answer {
+pub(super) async fn answer(served: &Served, uid: u32, request: ControlRequest) -> Answer {
     // The words of a command for security may have a password, and its refusal may quote them.
-    let (request_name, is_secret) = (request.name(), matches!(request, Request::Security { .. }));
-    let info = || RequestInfo { request: request_name.into(), door: Door::Control.name(), ..RequestInfo::default() };
+    let (request_name, is_secret) = (request.name(), matches!(request, ControlRequest::Security { .. }));
+    let info =
+        || RequestInfo { request: request_name.into(), protocol: Protocol::Control.name(), ..RequestInfo::default() };
     let trace = RequestTrace::begin(RequestLog::default(), 0, info);
     let meter = Meter::begin(KINDS.named(request_name), trace.began());
     let answer = caught("a control request", settled_answer(served, uid, request));
@@ -105,7 +106,7 @@ pub(super) async fn answer(served: &Served, uid: u32, request: Request) -> Answe
 }
 
 /// Answers a request after everything that the reply depends on is durable. This holds for errors too.
-async fn settled_answer(served: &Served, uid: u32, request: Request) -> Answer {
+async fn settled_answer(served: &Served, uid: u32, request: ControlRequest) -> Answer {
     refresh(&served.admin, &request).await;
     let mut receipt = Receipt::default();
     let answer = carry_out(served, uid, request, &mut receipt).await.unwrap_or_else(|error| match error {
@@ -117,65 +118,70 @@ async fn settled_answer(served: &Served, uid: u32, request: Request) -> Answer {
 
 /// Lets a command print what other servers have just changed. Without the cluster, it prints what this server goes by.
 /// A change does not rely on this.
-async fn refresh(admin: &Admin, request: &Request) {
+async fn refresh(admin: &Admin, request: &ControlRequest) {
     match request {
-        Request::Security { .. } => drop(timeout(REFRESH_TIMEOUT, admin.security.refresh()).await),
-        Request::BucketTypeStatus { .. }
-        | Request::BucketTypeList
-        | Request::TypeProps { .. }
-        | Request::BucketProps { .. } => {
+        ControlRequest::Security { .. } => drop(timeout(REFRESH_TIMEOUT, admin.security.refresh()).await),
+        ControlRequest::BucketTypeStatus { .. }
+        | ControlRequest::BucketTypeList
+        | ControlRequest::TypeProps { .. }
+        | ControlRequest::BucketProps { .. } => {
             drop(timeout(REFRESH_TIMEOUT, admin.engine.buckets().refresh()).await);
         }
-        Request::Status
-        | Request::StartupStatus
-        | Request::Staleness
-        | Request::RiakStatus
-        | Request::Notices
-        | Request::Top
-        | Request::Node
-        | Request::Stop
-        | Request::Monitor { .. } => {}
+        ControlRequest::Status
+        | ControlRequest::StartupStatus
+        | ControlRequest::Staleness
+        | ControlRequest::RiakStatus
+        | ControlRequest::Notices
+        | ControlRequest::Top
+        | ControlRequest::Node
+        | ControlRequest::Stop
+        | ControlRequest::Monitor { .. } => {}
         _ => admin.engine.catch_up().await,
     }
 }
 
-async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Receipt) -> Result<Answer, AdminError> {
+async fn carry_out(
+    served: &Served,
+    uid: u32,
+    request: ControlRequest,
+    receipt: &mut Receipt,
+) -> Result<Answer, AdminError> {
     let admin = &*served.admin;
     let named = |(WireBytes(bucket_type), WireBytes(bucket))| BucketName { bucket_type, bucket };
     let group = || served.group.as_ref().ok_or(AdminError::NoGroup);
-    if let (Request::Backup { .. } | Request::PinTables, Some(group)) = (&request, &served.group)
+    if let (ControlRequest::Backup { .. } | ControlRequest::PinTables, Some(group)) = (&request, &served.group)
         && let Err(doubt) = group.confirm_in_sync().await
     {
         let advice = "back up another member of the group, or stop this member and run the backup again";
         return Ok(Answer::failed(format!("{doubt}, so a backup of this member may lack writes: {advice}")));
     }
     Ok(match request {
-        Request::Status | Request::StartupStatus => Answer::reply(server_status(admin)),
-        Request::BucketTypeCreate { name, props_json } => {
+        ControlRequest::Status | ControlRequest::StartupStatus => Answer::reply(server_status(admin)),
+        ControlRequest::BucketTypeCreate { name, props_json } => {
             Answer::reply(bucket_types::create(admin, &name, props_json.as_deref()).await)
         }
-        Request::BucketTypeActivate { name } => Answer::reply(bucket_types::activate(admin, &name).await),
-        Request::BucketTypeUpdate { name, props_json } => {
+        ControlRequest::BucketTypeActivate { name } => Answer::reply(bucket_types::activate(admin, &name).await),
+        ControlRequest::BucketTypeUpdate { name, props_json } => {
             Answer::reply(bucket_types::update(admin, &name, &props_json).await)
         }
-        Request::BucketTypeStatus { name } => Answer::reply(bucket_types::status(admin, &name)),
-        Request::BucketTypeList => Answer::reply(ControlReply::BucketTypeList { types: admin.bucket_types() }),
-        Request::MapGet { place } => {
+        ControlRequest::BucketTypeStatus { name } => Answer::reply(bucket_types::status(admin, &name)),
+        ControlRequest::BucketTypeList => Answer::reply(ControlReply::BucketTypeList { types: admin.bucket_types() }),
+        ControlRequest::MapGet { place } => {
             Answer::reply(ControlReply::MapValue { value: admin.map_get(place, receipt).await? })
         }
-        Request::MapChange { place, change: MapChange::Put { value, version } } => {
+        ControlRequest::MapChange { place, change: MapChange::Put { value, version } } => {
             Answer::reply(ControlReply::MapPut { version: admin.map_put(place, value.0, version, receipt).await? })
         }
-        Request::MapChange { place, change: MapChange::Remove { version } } => {
+        ControlRequest::MapChange { place, change: MapChange::Remove { version } } => {
             Answer::reply(ControlReply::MapValue { value: admin.map_remove(place, version, receipt).await? })
         }
-        Request::Inspect { inspection } => match admin.inspect(inspection, receipt).await {
+        ControlRequest::Inspect { inspection } => match admin.inspect(inspection, receipt).await {
             Err(AdminError::Inspect(error @ (InspectError::NotFound | InspectError::NoSuchField))) => {
                 Answer::reply(ControlReply::Inspected { found: Inspected::NotFound { reason: error.to_string() } })
             }
             found => Answer::reply(ControlReply::Inspected { found: found? }),
         },
-        Request::Security { words } => {
+        ControlRequest::Security { words } => {
             let printed = match refusal_without_search(&words).filter(|_| !admin.engine.buckets().has_search()) {
                 Some(refusal) => Ok(refusal),
                 None => administer(&admin.security, &words, &format!("uid {uid}")).await,
@@ -183,79 +189,83 @@ async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Re
             printed.map_or_else(Answer::failed, |printed| Answer::Replies(printed.into_replies()))
         }
 
-        Request::Node => node_state(admin),
-        Request::Test => admin.self_test(receipt).await.map(|()| node_state(admin))?,
-        Request::Stop => stop(&admin.report.health, served.is_embedded),
-        Request::TypeProps { name } => {
+        ControlRequest::Node => node_state(admin),
+        ControlRequest::Test => admin.self_test(receipt).await.map(|()| node_state(admin))?,
+        ControlRequest::Stop => stop(&admin.report.health, served.is_embedded),
+        ControlRequest::TypeProps { name } => {
             let found = admin.engine.buckets().created_type(name.as_bytes()).ok_or(TypeError::Undefined)?;
             Answer::Done(json!({ "name": name, "active": found.active, "props": shown(&found.props) }))
         }
-        Request::BucketProps { bucket } => {
+        ControlRequest::BucketProps { bucket } => {
             Answer::Done(json!({ "props": shown(&*admin.bucket_props(&named(bucket))?) }))
         }
-        Request::SetBucketProps { bucket, props_json } => {
+        ControlRequest::SetBucketProps { bucket, props_json } => {
             admin.set_bucket_props(named(bucket), &props_json).await.map(Answer::done)?
         }
-        Request::ResetBucketProps { bucket } => admin.reset_bucket_props(&named(bucket)).await.map(Answer::done)?,
-        Request::PropsWarnings { updated_type, props_json } => {
+        ControlRequest::ResetBucketProps { bucket } => {
+            admin.reset_bucket_props(&named(bucket)).await.map(Answer::done)?
+        }
+        ControlRequest::PropsWarnings { updated_type, props_json } => {
             Answer::done(props_warnings::of_command(admin.engine.buckets(), updated_type.as_deref(), &props_json))
         }
-        Request::MapKeys { at } => {
+        ControlRequest::MapKeys { at } => {
             admin.map_keys(at).await.map(|(keys, next)| Answer::done(MapKeyPage { keys, next }))?
         }
-        Request::GroupLocations => Answer::done(served.group.as_ref().map(Group::locations).unwrap_or_default()),
-        Request::GroupStatus => Answer::done(group()?.status()),
-        Request::GroupRemove { member } => group()?.remove(&member).await.map(Answer::done)?,
-        Request::GroupRecover { is_forced } => group()?.recover(is_forced).await.map(Answer::done)?,
-        Request::Notices => Answer::done(admin.report.health.notices()),
-        Request::Top => Answer::done(&*admin.report.top().await),
-        Request::RiakStatus => Answer::done(
+        ControlRequest::GroupLocations => Answer::done(served.group.as_ref().map(Group::locations).unwrap_or_default()),
+        ControlRequest::GroupStatus => Answer::done(group()?.status()),
+        ControlRequest::GroupRemove { member } => group()?.remove(&member).await.map(Answer::done)?,
+        ControlRequest::GroupRecover { is_forced } => group()?.recover(is_forced).await.map(Answer::done)?,
+        ControlRequest::Notices => Answer::done(admin.report.health.notices()),
+        ControlRequest::Top => Answer::done(&*admin.report.top().await),
+        ControlRequest::RiakStatus => Answer::done(
             served.node.as_ref().map(|node| stats::printed(node, &admin.report.measures())).unwrap_or_default(),
         ),
-        Request::UnusedTypes => {
+        ControlRequest::UnusedTypes => {
             admin.engine.buckets().unused_types().await.map(Answer::done).map_err(EngineError::from)?
         }
-        Request::Promote { is_forced } => {
+        ControlRequest::Promote { is_forced } => {
             let mode = if is_forced { PromotionMode::Forced } else { PromotionMode::AcceptingLoss };
             served.archive.promote(mode).await.map_or_else(Answer::failed, Answer::done)
         }
-        Request::PromoteLossless => {
+        ControlRequest::PromoteLossless => {
             served.archive.promote(PromotionMode::Lossless).await.map_or_else(Answer::failed, Answer::done)
         }
-        Request::Staleness => {
+        ControlRequest::Staleness => {
             Answer::done(served.archive.staleness().or_else(|| admin.engine.datacenters()?.status().staleness()))
         }
 
-        Request::LeaveArchive { is_forced } => {
+        ControlRequest::LeaveArchive { is_forced } => {
             served.archive.confirm_departures(is_forced).map_or_else(Answer::failed, Answer::done)
         }
-        Request::Merge { history, is_dry_run, is_forced } => {
+        ControlRequest::Merge { history, is_dry_run, is_forced } => {
             let options = MergeOptions { history, is_dry_run, is_forced, skips_deleted: false };
             Answer::Stream(Box::new(move |on, to| Box::pin(merge::serve(options, on, to))))
         }
-        Request::MergeWith { options } => {
+        ControlRequest::MergeWith { options } => {
             Answer::Stream(Box::new(move |on, to| Box::pin(merge::serve(options, on, to))))
         }
-        Request::MapBackup { standby } => Answer::Progress(Box::new(|on, to| Box::pin(standby::feed(standby, on, to)))),
-        Request::Compact => Answer::Progress(Box::new(|on, to| Box::pin(compact::serve(on, to)))),
-        Request::Backup { format, without_security } => {
+        ControlRequest::MapBackup { standby } => {
+            Answer::Progress(Box::new(|on, to| Box::pin(standby::feed(standby, on, to))))
+        }
+        ControlRequest::Compact => Answer::Progress(Box::new(|on, to| Box::pin(compact::serve(on, to)))),
+        ControlRequest::Backup { format, without_security } => {
             Answer::Stream(Box::new(move |on, to| Box::pin(dump_stream::serve(format, without_security, on, to))))
         }
-        Request::PinTables => Answer::Stream(Box::new(|on, to| Box::pin(checkpoint::serve(on, to)))),
-        Request::Export { bucket } => {
+        ControlRequest::PinTables => Answer::Stream(Box::new(|on, to| Box::pin(checkpoint::serve(on, to)))),
+        ControlRequest::Export { bucket } => {
             Answer::Stream(Box::new(|on, to| Box::pin(jsonl::serve_export(bucket, None, on, to))))
         }
-        Request::ExportWith { bucket, expiry_at } => {
+        ControlRequest::ExportWith { bucket, expiry_at } => {
             Answer::Stream(Box::new(move |on, to| Box::pin(jsonl::serve_export(bucket, Some(expiry_at), on, to))))
         }
-        Request::ImportJsonl => {
+        ControlRequest::ImportJsonl => {
             Answer::Stream(Box::new(|on, to| Box::pin(jsonl::serve_import(ImportOptions::default(), on, to))))
         }
-        Request::ImportJsonlWith { options } => {
+        ControlRequest::ImportJsonlWith { options } => {
             Answer::Stream(Box::new(move |on, to| Box::pin(jsonl::serve_import(options, on, to))))
         }
-        Request::ImportRiak { plan } => Answer::Stream(Box::new(|on, to| Box::pin(riak::serve(*plan, on, to)))),
-        Request::Monitor { filter } => Answer::Stream(Box::new(|_, to| Box::pin(monitor::serve(filter, to)))),
+        ControlRequest::ImportRiak { plan } => Answer::Stream(Box::new(|on, to| Box::pin(riak::serve(*plan, on, to)))),
+        ControlRequest::Monitor { filter } => Answer::Stream(Box::new(|_, to| Box::pin(monitor::serve(filter, to)))),
     })
 }
 
@@ -293,7 +303,7 @@ fn server_status(admin: &Admin) -> ControlReply {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         process_id: std::process::id(),
         uptime_ms: u64::try_from(uptime_ms).unwrap_or(u64::MAX),
-        doors: admin.doors.clone(),
+        listeners: admin.listeners.clone(),
         writes,
         syncs,
         measures: measures.filter_map(in_words).collect(),

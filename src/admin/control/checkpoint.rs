@@ -10,7 +10,7 @@ use tokio::io::AsyncBufReadExt;
 use super::client::{Replies, send};
 use super::connection::{Connection, Served};
 use super::error::ControlError;
-use super::request::Request;
+use super::request::ControlRequest;
 use super::socket::write_reply;
 use crate::support::receipt::StoreError;
 use crate::support::telemetry::task::spawn_blocking;
@@ -32,7 +32,7 @@ pub(crate) enum PinReply {
 /// # Errors
 /// When no server runs there, or the connection fails.
 pub(crate) async fn pin_tables(data_dir: &Path) -> Result<(PinReply, Replies), ControlError> {
-    let mut replies = send(data_dir, &Request::PinTables).await?;
+    let mut replies = send(data_dir, &ControlRequest::PinTables).await?;
     Ok((replies.next_of_kind().await?, replies))
 }
 

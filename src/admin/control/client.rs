@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::error::ControlError;
 use super::message::{ControlReply, LINE_SIZE_BYTES_MAX, decode, encode, is_map_change};
-use super::request::Request;
+use super::request::ControlRequest;
 use super::socket::{connect, read_reply};
 
 /// How long a command waits for a server, unless it has a `--timeout`.
@@ -30,7 +30,7 @@ pub(crate) fn with_timeout<T>(timeout: Duration, work: impl Future<Output = T>) 
 ///
 /// # Errors
 /// When no server runs there, the connection fails, or the server does not respond in time.
-pub(crate) async fn ask<T: DeserializeOwned>(data_dir: &Path, request: &Request) -> Result<T, ControlError> {
+pub async fn ask<T: DeserializeOwned>(data_dir: &Path, request: &ControlRequest) -> Result<T, ControlError> {
     send(data_dir, request).await?.next_of_kind().await
 }
 
@@ -51,7 +51,7 @@ pub(crate) fn explain_unsupported(reason: String, option: &str) -> String {
 ///
 /// The server must first answer a probe within the timeout. Otherwise the request is not sent, so a paused server cannot
 /// execute it later. The first reply must arrive within the timeout too, unless the request starts a long job.
-pub(crate) async fn send(data_dir: &Path, request: &Request) -> Result<Replies, ControlError> {
+pub async fn send(data_dir: &Path, request: &ControlRequest) -> Result<Replies, ControlError> {
     let io = |cause| ControlError::Io { data_dir: data_dir.to_owned(), cause };
     let mut line = encode(request).map_err(|error| io(error.into()))?;
     if line.len() > LINE_SIZE_BYTES_MAX && !is_map_change(&line) {
@@ -132,7 +132,7 @@ mod tests {
     async fn only_a_long_job_may_delay_its_first_reply() {
         let dir = tempfile::tempdir().unwrap();
         let listener = UnixListener::bind(dir.path().join(SOCKET_NAME)).unwrap();
-        for (request, is_long) in [(Request::Stop, false), (Request::Compact, true)] {
+        for (request, is_long) in [(ControlRequest::Stop, false), (ControlRequest::Compact, true)] {
             let answer_only_the_probe = async {
                 drop(listener.accept().await);
                 let connection = listener.accept().await;

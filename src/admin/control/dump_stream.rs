@@ -11,7 +11,7 @@ use tokio::net::unix::OwnedWriteHalf;
 use super::client::{Replies, send};
 use super::connection::{Connection, Served};
 use super::error::ControlError;
-use super::request::Request;
+use super::request::ControlRequest;
 use super::socket::write_unhurried;
 use crate::backup::dump::{Backup, Chunk, Progress, VERSION};
 use crate::support::budget::{Allowance, Reservation};
@@ -31,7 +31,7 @@ impl RemoteBackup {
     /// # Errors
     /// When no server runs on the data directory, or the connection fails.
     pub(crate) async fn start(data_dir: &Path, without_security: bool) -> Result<Self, ControlError> {
-        send(data_dir, &Request::Backup { format: VERSION, without_security }).await.map(Self)
+        send(data_dir, &ControlRequest::Backup { format: VERSION, without_security }).await.map(Self)
     }
 
     /// The next chunk, or the reason why the server has given up.
@@ -64,7 +64,7 @@ pub(super) async fn serve(format: u32, without_security: bool, served: &Served, 
         Ok(snapshot) => Backup::start(snapshot, without_security, memory, Spill::in_dir(&served.data_dir)),
         Err(error) => return fail(writer, error.to_string()).await,
     };
-    tracing::info!(target: "ombak::control::dump_stream", without_security, "backup started");
+    tracing::info!(without_security, "backup started");
     loop {
         let Chunk { records, progress, memory: _memory } = match backup.next().await {
             Ok(chunk) => chunk,
@@ -81,6 +81,6 @@ pub(super) async fn serve(format: u32, without_security: bool, served: &Served, 
 }
 
 async fn fail(writer: &mut OwnedWriteHalf, reason: String) -> io::Result<()> {
-    tracing::warn!(target: "ombak::control::dump_stream", reason, "backup failed");
+    tracing::warn!(reason, "backup failed");
     write_unhurried(writer, &BackupReply::Failed { reason }).await
 }

@@ -14,7 +14,7 @@ use super::client::{Replies, explain_unsupported, send};
 use super::connection::{Connection, Served};
 use super::error::ControlError;
 use super::message::decode;
-use super::request::Request;
+use super::request::ControlRequest;
 use super::socket::{read_on, write_reply, write_unhurried};
 use crate::backup::transfer::jsonl::{Counts, ImportOptions, Importer, LINE_START, LineSink, export};
 use crate::domain::key::BucketName;
@@ -59,8 +59,8 @@ pub(crate) async fn request_export(
     let io = |cause| ControlError::Io { data_dir: data_dir.to_owned(), cause };
     let bucket = bucket.map(|name| (name.bucket_type, name.bucket));
     let request = match expiry_at {
-        None => Request::Export { bucket },
-        Some(expiry_at) => Request::ExportWith { bucket, expiry_at },
+        None => ControlRequest::Export { bucket },
+        Some(expiry_at) => ControlRequest::ExportWith { bucket, expiry_at },
     };
     let Replies { mut reader, .. } = send(data_dir, &request).await?;
     let (mut piece, mut is_at_start) = (Vec::new(), true);
@@ -91,8 +91,11 @@ pub(crate) async fn request_import(
     options: ImportOptions,
     pieces: &mut impl Iterator<Item = String>,
 ) -> Result<Ended, ControlError> {
-    let request =
-        if options == ImportOptions::default() { Request::ImportJsonl } else { Request::ImportJsonlWith { options } };
+    let request = if options == ImportOptions::default() {
+        ControlRequest::ImportJsonl
+    } else {
+        ControlRequest::ImportJsonlWith { options }
+    };
     let mut replies = send(data_dir, &request).await?;
     if let LinesReply::Failed { reason } = replies.next_of_kind().await? {
         return Ok(Err(explain_unsupported(reason, "--only-missing or --reset-ttl")));

@@ -10,7 +10,7 @@ use super::client::{Replies, send};
 use super::connection::{Connection, while_there};
 use super::error::ControlError;
 use super::message::encode;
-use super::request::Request;
+use super::request::ControlRequest;
 use super::socket::write_reply;
 use crate::support::telemetry::monitor::{MONITORS_MAX, Monitor, RequestFilter, RequestLine, Waiting};
 
@@ -36,7 +36,7 @@ pub(crate) enum MonitorReply {
 /// # Errors
 /// When no server runs on the data directory, or the connection fails.
 pub(crate) async fn request_monitor(data_dir: &Path, filter: RequestFilter) -> Result<Replies, ControlError> {
-    send(data_dir, &Request::Monitor { filter }).await
+    send(data_dir, &ControlRequest::Monitor { filter }).await
 }
 
 /// The client sets the pace, so writes have no timeout.

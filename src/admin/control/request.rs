@@ -20,11 +20,11 @@ macro_rules! requests {
         /// A request. `props_json` is `{"props":{…}}` as the user has typed it. A `bucket` is a type and a name.
         #[derive(Serialize, Deserialize)]
         #[serde(tag = "request", deny_unknown_fields)]
-        pub(crate) enum Request {
+        pub enum ControlRequest {
             $($(#[$doc])* #[serde(rename = $name)] $variant $({ $($field: $type),+ })?,)+
         }
 
-        impl Request {
+        impl ControlRequest {
             pub(super) const NAMES: &[&str] = &[$($name),+];
 
             pub(super) fn name(&self) -> &'static str {
@@ -106,7 +106,7 @@ requests! {
     "monitor": Monitor { filter: RequestFilter },
 }
 
-impl Request {
+impl ControlRequest {
     /// The name under which `ombak top` lists the request's job as background work.
     pub(super) fn job_name(&self) -> Option<&'static str> {
         Some(match self {

@@ -10,7 +10,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufWriter};
 use super::client::{Replies, send};
 use super::connection::{Connection, Served};
 use super::error::ControlError;
-use super::request::Request;
+use super::request::ControlRequest;
 use super::socket::{read_on, write_reply, write_unhurried};
 use crate::backup::spool::Spool;
 use crate::backup::transfer::riak::{self, Event, KEY_LINE_BYTES_MAX, Plan, Target, object_text, parse_line};
@@ -36,7 +36,7 @@ impl RemoteImport {
     /// # Errors
     /// When no server runs there, or the connection fails.
     pub(crate) async fn request(data_dir: &Path, plan: Plan) -> Result<Self, ControlError> {
-        let mut replies = send(data_dir, &Request::ImportRiak { plan: Box::new(plan) }).await?;
+        let mut replies = send(data_dir, &ControlRequest::ImportRiak { plan: Box::new(plan) }).await?;
         match replies.next_of_kind().await? {
             RiakReply::Failed { reason } => Err(ControlError::BadReply { reason }),
             _ => Ok(Self { replies, data_dir: data_dir.to_owned() }),

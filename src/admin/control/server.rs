@@ -16,13 +16,13 @@ use super::answer::{Answer, answer};
 use super::connection::{Connection, Served, while_there};
 use super::error::ControlError;
 use super::message::{CallReply, ControlReply, decode, encode};
-use super::request::Request;
+use super::request::ControlRequest;
 use super::socket::{IDLE_TIMEOUT, Line, SOCKET_NAME, bind, connect, exists, read_request, write_reply};
 use crate::api::riak::stats::Node;
 use crate::backup::archive::Roles;
 use crate::engine::atomix::MapError;
 use crate::group::Group;
-use crate::support::door::{Accept, Accepted, Accepting, Caller, Door, accept};
+use crate::support::net::{Accept, Accepted, Accepting, Caller, Protocol, accept};
 use crate::support::telemetry::background;
 
 /// The server of the control socket, which is bound already.
@@ -46,13 +46,13 @@ struct Socket(UnixListener);
 impl Accept for Socket {
     type Stream = UnixStream;
 
-    fn door(&self) -> Door {
-        Door::Control
+    fn protocol(&self) -> Protocol {
+        Protocol::Control
     }
 
     async fn accept(&self) -> io::Result<(UnixStream, Caller)> {
         let (stream, _) = self.0.accept().await?;
-        Ok((stream, Caller { door: Door::Control, peer: None }))
+        Ok((stream, Caller { protocol: Protocol::Control, peer: None }))
     }
 }
 
@@ -105,14 +105,14 @@ impl ControlServer {
             let (served, shutdown) = (served.clone(), shutdown.clone());
             async move {
                 if let Err(error) = converse(stream, &served, &shutdown).await {
-                    tracing::debug!(target: "ombak::control::server", %error, "control connection ended");
+                    tracing::debug!(%error, "control connection ended");
                 }
                 drop(permit);
             }
         };
         accept(self.socket, accepting, stopping, serve).await;
         if let Err(error) = std::fs::remove_file(&self.path) {
-            tracing::debug!(target: "ombak::control::server", %error, "cannot remove the control socket");
+            tracing::debug!(%error, "cannot remove the control socket");
         }
     }
 }
@@ -137,7 +137,7 @@ async fn converse(stream: UnixStream, served: &Served, shutdown: &CancellationTo
             Line::Closed => return Ok(()),
             Line::TooLong => break ControlReply::failed(ControlError::LineTooLong),
             Line::ValueTooLong => break ControlReply::failed(MapError::ValueTooLarge { bytes_max }),
-            Line::Whole(line) => match decode::<Request>(&line) {
+            Line::Whole(line) => match decode::<ControlRequest>(&line) {
                 Ok(request) => {
                     _job = request.job_name().map(background::begin);
                     while_there(&mut connection.reader, answer(served, uid, request)).await

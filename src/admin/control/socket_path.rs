@@ -44,7 +44,7 @@ impl SocketPath {
         let listener = UnixListener::bind(&self.path)?;
         // This fails in a folder that a Mac shares with a container. The server checks each connection's user anyway.
         if let Err(error) = fs::set_permissions(&self.path, fs::Permissions::from_mode(0o600)) {
-            tracing::debug!(target: "ombak::control::socket_path", %error, "cannot set the mode of the control socket");
+            tracing::debug!(%error, "cannot set the mode of the control socket");
         }
         Ok(listener)
     }

@@ -18,7 +18,7 @@ use super::answer::{Answer, stop};
 use super::connection::while_there;
 use super::error::ControlError;
 use super::message::{CallReply, ControlReply, NodeState, decode, encode};
-use super::request::Request;
+use super::request::ControlRequest;
 use super::server::{ControlServer, is_administrator};
 use super::socket::{IDLE_TIMEOUT, Line, SOCKET_NAME, connect, exists, read_request, write_reply};
 use super::socket_path::SocketPath;
@@ -39,7 +39,7 @@ pub(crate) async fn answer_while_starting(
         match TemporarySocket::bind(data_dir).await {
             Ok(socket) => break socket,
             // The store reports an unusable or locked directory itself.
-            Err(error) => tracing::debug!(target: "ombak::control::starting", %error, "cannot bind the control socket"),
+            Err(error) => tracing::debug!(%error, "cannot bind the control socket"),
         }
         sleep(RETRY_INTERVAL).await;
     };
@@ -115,16 +115,16 @@ impl StartingServer<'_> {
         let state = (self.state)();
         let refuse = |advice| json!(ControlReply::failed(format!("the server is still starting ({state}): {advice}")));
         let reply = match request {
-            Some(Request::StartupStatus) => json!(self.status()),
-            Some(Request::Notices) => {
+            Some(ControlRequest::StartupStatus) => json!(self.status()),
+            Some(ControlRequest::Notices) => {
                 let (name, text) = ("startup".to_owned(), "the server does not accept clients yet".to_owned());
                 json!(CallReply::Done { result: [Notice { name, text, problem: Some(state) }] })
             }
-            Some(Request::Node) => {
+            Some(ControlRequest::Node) => {
                 let result = NodeState { node: "the server".to_owned(), problem: Some(state), is_starting: true };
                 json!(CallReply::Done { result })
             }
-            Some(Request::Stop) => {
+            Some(ControlRequest::Stop) => {
                 // The signal cancels this future, so there must be no await between the signal and the reply.
                 let Some(writable) = while_there(&mut reader, writer.writable()).await else { return Ok(()) };
                 writable?;
@@ -136,7 +136,7 @@ impl StartingServer<'_> {
                 };
                 json!(refusals.first())
             }
-            Some(Request::Promote { .. } | Request::PromoteLossless) => {
+            Some(ControlRequest::Promote { .. } | ControlRequest::PromoteLossless) => {
                 refuse("it cannot be promoted until its restore is complete")
             }
             _ => refuse("run `ombak wait-for-service`, then try again"),
@@ -149,7 +149,7 @@ impl StartingServer<'_> {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             process_id: std::process::id(),
             uptime_ms: u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX),
-            doors: Vec::new(),
+            listeners: Vec::new(),
             writes: 0,
             syncs: 0,
             measures: Vec::new(),

@@ -12,7 +12,7 @@ use super::directory::failed;
 use super::{DAMAGED, terminal};
 use crate::admin::cli::{CliError, Outcome, call};
 use crate::admin::config::{Settings, parse_history};
-use crate::admin::control::Request;
+use crate::admin::control::ControlRequest;
 use crate::admin::server::restore::block_bytes_max;
 use crate::backup::archive::{ArchiveError, Survey, dismiss, verify};
 
@@ -67,7 +67,7 @@ impl ArchiveCommand {
             Self::Merge(args) => return args.run(&settings.config.data_dir).await,
             Self::Leave { force } => {
                 let urls: Vec<String> =
-                    call(&settings.config.data_dir, &Request::LeaveArchive { is_forced: *force }).await?;
+                    call(&settings.config.data_dir, &ControlRequest::LeaveArchive { is_forced: *force }).await?;
                 return Ok(Outcome::done(format!(
                     "This server no longer reports that it has left {}\n",
                     urls.join(" and ")

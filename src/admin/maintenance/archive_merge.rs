@@ -8,7 +8,7 @@ use super::DAMAGED;
 use super::directory::failed;
 use crate::admin::cli::{CliError, ListPrinter, Outcome, warn};
 use crate::admin::config::parse_history;
-use crate::admin::control::{self, MergeReply, Request, explain_unsupported};
+use crate::admin::control::{self, ControlRequest, MergeReply, explain_unsupported};
 use crate::backup::archive::{MergeOptions, MergeSummary};
 
 const HELP: &str = "\
@@ -38,9 +38,9 @@ impl MergeArgs {
         let (request, feature) = match skips_deleted {
             true => {
                 let options = MergeOptions { history, is_dry_run, is_forced, skips_deleted };
-                (Request::MergeWith { options }, "--skip-deleted")
+                (ControlRequest::MergeWith { options }, "--skip-deleted")
             }
-            false => (Request::Merge { history, is_dry_run, is_forced }, "merges"),
+            false => (ControlRequest::Merge { history, is_dry_run, is_forced }, "merges"),
         };
         let (mut replies, mut list) = (control::send(data_dir, &request).await?, ListPrinter::new("keys", false));
         loop {

@@ -27,7 +27,7 @@ use crate::support::units::parse_size;
 /// The arguments of `ombak backup`.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("target").required(true))]
-pub struct BackupArgs {
+pub(crate) struct BackupArgs {
     /// Output file, or - for standard output. An existing file is replaced only when the dump is complete
     #[arg(long, value_name = "FILE", group = "target")]
     to: Option<PathBuf>,

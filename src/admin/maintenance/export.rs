@@ -26,7 +26,7 @@ const BUFFER_BYTES: usize = 64 * 1024;
 
 /// The arguments of `ombak export`.
 #[derive(Debug, Args)]
-pub struct ExportArgs {
+pub(crate) struct ExportArgs {
     /// Bucket to export. Omit TYPE/ to use the `default` type [default: all buckets]
     #[arg(value_name = "TYPE/BUCKET")]
     bucket: Option<OsString>,

@@ -21,7 +21,7 @@ use crate::support::text_file::Lines;
 /// The source of an import.
 #[derive(Debug, Subcommand)]
 #[non_exhaustive]
-pub enum ImportCommand {
+pub(crate) enum ImportCommand {
     /// Import JSON Lines in the format written by `ombak export`
     ///
     /// Each line replaces the object with the same key, so it is safe to repeat an import. Other objects are not

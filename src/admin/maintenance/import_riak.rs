@@ -34,7 +34,7 @@ const INCOMPLETE: u8 = 3;
 #[derive(Debug, Args)]
 #[command(mut_arg("tls", |tls| tls.visible_alias("starttls")))]
 #[command(mut_arg("tls_ca", |ca| ca.help("CA certificates for verifying the Riak node [default: the system's CAs]")))]
-pub struct RiakArgs {
+pub(crate) struct RiakArgs {
     /// Protocol Buffers address of a Riak node
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_address)]
     from: String,

@@ -25,7 +25,7 @@ use self::directory::{NOT_EMBEDDED, check_owner, check_stopped, embedded_options
 use self::terminal::Terminal;
 use crate::admin::cli::{CliError, Outcome};
 use crate::admin::config::Config;
-use crate::admin::control::{self, CompactReply, ControlError, Request};
+use crate::admin::control::{self, CompactReply, ControlError, ControlRequest};
 use crate::admin::server::options::map_options;
 use crate::security::locked_record;
 use crate::store::Store;
@@ -33,11 +33,10 @@ use crate::store::embedded::EmbeddedStore;
 use crate::store::embedded::offline::{self, RepairOptions, Repaired};
 
 pub(crate) use self::archive::ArchiveCommand;
-pub use self::backup::BackupArgs;
-pub use self::export::ExportArgs;
-pub use self::import::ImportCommand;
-pub use self::import_riak::RiakArgs;
-pub use self::restore::RestoreArgs;
+pub(crate) use self::backup::BackupArgs;
+pub(crate) use self::export::ExportArgs;
+pub(crate) use self::import::ImportCommand;
+pub(crate) use self::restore::RestoreArgs;
 
 /// The exit code of `check` for a directory that is not sound.
 const DAMAGED: u8 = 3;
@@ -70,7 +69,7 @@ pub(crate) fn repair(config: &Config) -> Result<Outcome, CliError> {
 pub(crate) async fn compact(config: &Config) -> Result<Outcome, CliError> {
     let store = embedded_options(config)?;
     let _spinner = terminal::spinner("compacting");
-    let sizes = match control::ask(&store.dir, &Request::Compact).await {
+    let sizes = match control::ask(&store.dir, &ControlRequest::Compact).await {
         Ok(CompactReply::Compacted { sizes }) => sizes,
         Ok(CompactReply::Failed { reason }) => return Err(failed(reason)),
         Err(ControlError::NoServer { .. }) => {

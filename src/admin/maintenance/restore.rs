@@ -20,7 +20,7 @@ use crate::domain::atomix::PartitionSet;
 /// The arguments of `ombak restore`.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("source").required(true))]
-pub struct RestoreArgs {
+pub(crate) struct RestoreArgs {
     /// Dump file to restore, or - for standard input
     #[arg(long, value_name = "FILE", group = "source")]
     from: Option<PathBuf>,

@@ -9,11 +9,11 @@ use tokio::runtime::Builder;
 
 use super::serve::{BeforeServing, serve};
 use crate::admin::cli::completions::CompletionsArgs;
-use crate::admin::cli::config_show::{self, ConfigSubcommand};
+use crate::admin::cli::config_show::ConfigCommand;
 use crate::admin::cli::pbc::PbcCommand;
 use crate::admin::cli::{
-    self, CassandraCommand, ConfigCommand, Outcome, ServeCommand, bench, bucket_type, changes, del, fetch, get, help,
-    inspect, list, map, monitor, node, pbc, props, put, riak_output, search, security, status, update, watch,
+    self, CassandraCommand, Outcome, ServeArgs, bench, bucket_type, changes, del, fetch, get, help, inspect, list, map,
+    monitor, node, pbc, props, put, riak_output, search, security, status, update, watch,
 };
 use crate::admin::config::{Flags, Settings, Sources};
 use crate::admin::maintenance::{self, BackupArgs, ExportArgs, ImportCommand, RestoreArgs};
@@ -35,7 +35,7 @@ pub(super) struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run the server in the foreground. Exits with 78 if a listen address is in use
-    Serve(ServeCommand),
+    Serve(ServeArgs),
     /// Shut down the server gracefully and wait for it to exit. Exits with 3 if the archive lacks writes
     Stop,
     /// Show the status of the server
@@ -64,7 +64,7 @@ enum Command {
 
     /// Show, check or convert the configuration
     #[command(subcommand)]
-    Config(ConfigSubcommand),
+    Config(ConfigCommand),
     /// Create, activate, update and list bucket types
     #[command(subcommand)]
     BucketType(bucket_type::BucketTypeCommand),
@@ -184,21 +184,21 @@ impl Arguments {
     fn settings(&self) -> Result<Settings, Box<dyn Error>> {
         let current_dir =
             std::env::current_dir().map_err(|error| format!("cannot determine the current directory: {error}"))?;
-        let (flags, pbc_preview_listen) = match &self.command {
-            Command::Serve(serve) => (serve.args.flags(self.data_dir.clone()), serve.pbc_preview_listen.clone()),
-            _ => (Flags { data_dir: self.data_dir.clone(), ..Flags::default() }, None),
+        let flags = match &self.command {
+            Command::Serve(args) => args.flags(self.data_dir.clone()),
+            _ => Flags { data_dir: self.data_dir.clone(), ..Flags::default() },
         };
         let env = std::env::vars_os().collect();
-        Ok(Settings::load_with(&Sources { file: self.config.clone(), current_dir, env, flags }, pbc_preview_listen)?)
+        Ok(Settings::of_command(&Sources { file: self.config.clone(), current_dir, env, flags })?)
     }
 
     /// Runs the command. The configuration is read only where it is needed: it may be the one to replace.
     pub(super) fn run(&self, is_riak: bool, before_serving: BeforeServing) -> Result<Outcome, Box<dyn Error>> {
-        let effective = || self.settings().map(|settings| settings.effective);
-        let config = || effective().map(|effective| effective.config);
+        let settings = || self.settings();
+        let config = || settings().map(|settings| settings.config);
         let data_dir = || config().map(|config| config.data_dir);
         Ok(match &self.command {
-            Command::Serve(_) => serve(&self.settings()?, before_serving).map(|()| Outcome::default())?,
+            Command::Serve(_) => serve(&settings()?, before_serving).map(|()| Outcome::default())?,
             Command::Stop => wait(node::stop(&config()?))?,
             Command::Status(args) if is_riak => wait(riak_output::status(args, &data_dir()?))?,
             Command::BucketType(command) if is_riak => wait(riak_output::bucket_type(command, &data_dir()?))?,
@@ -206,56 +206,53 @@ impl Arguments {
             Command::Transfers => wait(riak_output::transfers(&data_dir()?))?,
             Command::Status(args) => wait(status::run(args, &data_dir()?))?,
             Command::Top(args) => wait(cli::top::run(args, &data_dir()?))?,
-            Command::Ping(args) => wait(node::ping(args, &effective()?))?,
+            Command::Ping(args) => wait(node::ping(args, &settings()?))?,
             Command::Test(args) => wait(node::test(args, &config()?))?,
             Command::Ringready(args) => wait(node::ringready(args, &config()?))?,
-            Command::WaitForService(args) => wait(node::wait_for_service(args, &effective()?))?,
-            Command::Config(ConfigSubcommand::Convert(args)) => args.run()?,
-            Command::Config(ConfigSubcommand::Check) => {
-                let settings = self.settings()?;
+            Command::WaitForService(args) => wait(node::wait_for_service(args, &settings()?))?,
+            Command::Config(ConfigCommand::Convert(args)) => args.run()?,
+            Command::Config(ConfigCommand::Check) => {
+                let settings = settings()?;
                 wait(check_config(&settings))?.iter().for_each(cli::warn);
                 if !settings.has_file {
                     cli::warn("no configuration file was read, so only variables, flags and defaults were checked");
                 }
-                let outcome = ConfigCommand::Check.outcome(&settings)?;
+                let outcome = Outcome::done("The configuration is valid\n".to_owned());
                 if is_riak { riak_output::chkconfig(outcome) } else { outcome }
             }
-            Command::Config(ConfigSubcommand::Show { changed: true }) => config_show::changed(&self.settings()?),
-            Command::Config(ConfigSubcommand::Show { changed: false }) => {
-                ConfigCommand::Show.outcome(&self.settings()?)?
-            }
+            Command::Config(ConfigCommand::Show { changed }) => Outcome::done(settings()?.to_toml(*changed)),
             Command::BucketType(command) => wait(bucket_type::run(command, &data_dir()?))?,
             Command::Props(command) => wait(props::run(command, &data_dir()?))?,
             Command::Security(command) => wait(security::run(command, &data_dir()?))?,
-            Command::Cassandra(command) => wait(maintenance::cassandra::run(command, &self.settings()?))?,
-            Command::Get(args) => wait(get::run(args, &effective()?))?,
-            Command::Put(args) => wait(put::run(args, &effective()?))?,
-            Command::Del(args) => wait(del::run(args, &effective()?))?,
-            Command::Fetch(args) => wait(fetch::run(args, &effective()?))?,
-            Command::Update(args) => wait(update::run(args, &effective()?))?,
-            Command::Watch(args) => wait(watch::run(args, &effective()?))?,
-            Command::Changes(args) => wait(changes::run(args, &effective()?))?,
-            Command::Search(command) => wait(search::run(command, &effective()?))?,
+            Command::Cassandra(command) => wait(maintenance::cassandra::run(command, &settings()?))?,
+            Command::Get(args) => wait(get::run(args, &settings()?))?,
+            Command::Put(args) => wait(put::run(args, &settings()?))?,
+            Command::Del(args) => wait(del::run(args, &settings()?))?,
+            Command::Fetch(args) => wait(fetch::run(args, &settings()?))?,
+            Command::Update(args) => wait(update::run(args, &settings()?))?,
+            Command::Watch(args) => wait(watch::run(args, &settings()?))?,
+            Command::Changes(args) => wait(changes::run(args, &settings()?))?,
+            Command::Search(command) => wait(search::run(command, &settings()?))?,
             Command::Map(command) => wait(map::run(command, &config()?))?,
-            Command::Buckets(args) => wait(list::buckets(args, &effective()?))?,
-            Command::Keys(args) => wait(list::keys(args, &effective()?))?,
-            Command::Index(args) => wait(list::index(args, &effective()?))?,
+            Command::Buckets(args) => wait(list::buckets(args, &settings()?))?,
+            Command::Keys(args) => wait(list::keys(args, &settings()?))?,
+            Command::Index(args) => wait(list::index(args, &settings()?))?,
             Command::Inspect(args) => wait(inspect::run(args, &data_dir()?))?,
             Command::Backup(args) => wait(args.run(&config()?))?,
-            Command::Restore(args) => wait(args.run(&self.settings()?))?,
-            Command::Archive(command) => wait(command.run(&self.settings()?))?,
+            Command::Restore(args) => wait(args.run(&settings()?))?,
+            Command::Archive(command) => wait(command.run(&settings()?))?,
             Command::Promote(args) => wait(cli::promote::run(args, &data_dir()?))?,
-            Command::Export(args) => wait(args.run(&self.settings()?))?,
-            Command::Import(command) => wait(command.run(&self.settings()?))?,
+            Command::Export(args) => wait(args.run(&settings()?))?,
+            Command::Import(command) => wait(command.run(&settings()?))?,
             Command::Check => maintenance::check(&config()?)?,
             Command::Repair => maintenance::repair(&config()?)?,
             Command::Compact => wait(maintenance::compact(&config()?))?,
             Command::Pbc(PbcCommand::Encode(args)) => pbc::encode(args)?,
             Command::Pbc(PbcCommand::Decode(args)) => pbc::decode(args)?,
-            Command::Pbc(PbcCommand::Call(args)) => wait(pbc::call(args, &self.settings()?))?,
+            Command::Pbc(PbcCommand::Call(args)) => wait(pbc::call(args, &settings()?))?,
             Command::Pbc(PbcCommand::Describe { name, layout }) => pbc::list(name.as_deref(), layout)?,
             Command::Monitor(args) => wait(monitor::run(args, &data_dir()?))?,
-            Command::Bench(args) => wait(bench::run(args, &effective()?))?,
+            Command::Bench(args) => wait(bench::run(args, &settings()?))?,
             Command::Completions(args) => args.run(&definition()),
             Command::ManPages { dir } => {
                 let written = std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(definition(), dir));

@@ -155,10 +155,10 @@ mod tests {
         if std::env::var_os(CHILD).is_some() {
             set_up(&Config::default()).unwrap();
             for _ in 0..3000 {
-                tracing::warn!(target: "ombak::program", "a frequent warning");
-                tracing::info!(target: "ombak::program", "an ordinary line");
+                tracing::warn!("a frequent warning");
+                tracing::info!("an ordinary line");
             }
-            tracing::warn!(target: "ombak::program", "a rare warning");
+            tracing::warn!("a rare warning");
             drop(std::panic::catch_unwind(|| panic!("first\nsecond")));
             // Like an abort, this ends the process without waiting for the queue.
             std::process::exit(0);

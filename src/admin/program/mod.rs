@@ -15,7 +15,7 @@ use clap::FromArgMatches;
 
 use self::command::Arguments;
 use crate::admin::cli::{self, CliError};
-use crate::admin::server::{ServerError, StartError};
+use crate::admin::server::ServerError;
 use crate::support::telemetry::log_queue;
 
 pub use self::command::definition;
@@ -33,9 +33,7 @@ pub fn run(before_serving: fn(u64)) -> ExitCode {
         let causes: Vec<_> = successors(Some(&*error), |&error| error.source()).map(ToString::to_string).collect();
         cli::warn(causes.join(": "));
         match error.downcast_ref() {
-            Some(StartError::Server(ServerError::Listen { cause, .. })) if cause.kind() == ErrorKind::AddrInUse => {
-                ADDRESS_IN_USE
-            }
+            Some(ServerError::Listen { cause, .. }) if cause.kind() == ErrorKind::AddrInUse => ADDRESS_IN_USE,
             _ => error.downcast_ref().map_or(1, CliError::exit_code),
         }
     });

@@ -12,9 +12,9 @@ use super::guard::named;
 use super::machine::random;
 use super::options::cassandra_options;
 use crate::admin::config::{
-    ConditionScope, Config, Effective, Origin, Settings, StoreKind, WritingDatacenters, keyspace_by_n_val,
+    ConditionScope, Config, Origin, Settings, StoreKind, WritingDatacenters, keyspace_by_n_val,
 };
-use crate::store::cassandra::schema::{Release, Schema};
+use crate::store::cassandra::schema::Schema;
 use crate::store::cassandra::session::{CassandraSession, ClusterOptions, Datacenters};
 use crate::store::cassandra::setup::{self, SetupError};
 use crate::store::cassandra::slots::{self, PLACE_FOLLOWS, SlotState};
@@ -38,16 +38,13 @@ pub(super) async fn open_cassandra(settings: &Settings, serves: bool) -> Result<
         create_missing(settings).await?;
     }
     if config.cassandra_datacenters == WritingDatacenters::Local && !config.cassandra_quorum_floor {
-        tracing::warn!(
-            target: "ombak::server::cassandra",
-            "cassandra_quorum_floor = false has no effect with cassandra_datacenters = \"local\""
-        );
+        tracing::warn!("cassandra_quorum_floor = false has no effect with cassandra_datacenters = \"local\"");
     }
     let behaviour = Behaviour { serves, ..behaviour(settings) };
     let (session, claims) = setup::open_behaving(&cluster(config)?, &behaviour).await.map_err(refused)?;
     let store = open_store(session, CassandraOptions { claims, ..cassandra_options(config, random()?) }).await?;
     // A standby keeps other servers away with the mark of a restore.
-    if serves && !settings.extra.standby_of_archive.is_empty() { Ok(store) } else { complete(store).await }
+    if serves && !settings.config.standby_of_archive.is_empty() { Ok(store) } else { complete(store).await }
 }
 
 /// Connects to the cluster, unless it has only a part of a dump.
@@ -91,21 +88,10 @@ fn behaviour(settings: &Settings) -> Behaviour {
             ("cassandra_quorum_floor", config.cassandra_quorum_floor.to_string()),
             ("bucket_defaults_allow_mult", config.bucket_defaults_allow_mult.to_string()),
             ("bucket_defaults_last_write_wins", config.bucket_defaults_last_write_wins.to_string()),
-            ("expire_after_ms_default", settings.extra.expire_after_ms_default.to_string()),
-            ("idempotency_retention_ms", settings.extra.idempotency_retention_ms.to_string()),
+            ("expire_after_ms_default", settings.config.expire_after_ms_default.to_string()),
+            ("idempotency_retention_ms", settings.config.idempotency_retention_ms.to_string()),
         ],
     }
-}
-
-/// Creates the tables of the cluster, and returns `true`. If they exist, it returns `false`. Only one process may do
-/// this at a time. From then on, servers need the `cassandra_datacenters` and `cassandra_keyspaces_by_n_val` of this
-/// configuration.
-///
-/// # Errors
-/// When the configuration names no cluster, or the cluster cannot be reached or refuses.
-pub async fn create_schema(config: &Config) -> Result<bool, ServerError> {
-    let tables = Tables::of(&Effective::of(config.clone()).into())?;
-    setup::create_schema(&cluster(config)?, &tables.schema()).await.map_err(refused)
 }
 
 /// Creates the tables, and stores only the shared keys that are set explicitly. The sentences tell what has changed.
@@ -127,7 +113,7 @@ pub(crate) async fn create_missing(settings: &Settings) -> Result<bool, ServerEr
 ///
 /// # Errors
 /// When the configuration names no cluster, or the cluster does not answer.
-pub async fn slots(config: &Config) -> Result<Vec<SlotState>, ServerError> {
+pub(crate) async fn slots(config: &Config) -> Result<Vec<SlotState>, ServerError> {
     slots::slots(&cluster(config)?).await.map_err(refused)
 }
 
@@ -140,7 +126,7 @@ pub(crate) async fn list_slots(config: &Config) -> Result<(Vec<SlotState>, Vec<S
 ///
 /// # Errors
 /// When the configuration names no cluster, or the cluster does not answer.
-pub async fn retire_slot(config: &Config, number: u32) -> Result<bool, ServerError> {
+pub(crate) async fn retire_slot(config: &Config, number: u32) -> Result<bool, ServerError> {
     slots::retire(&cluster(config)?, number).await.map_err(refused)
 }
 
@@ -148,20 +134,12 @@ pub async fn retire_slot(config: &Config, number: u32) -> Result<bool, ServerErr
 ///
 /// # Errors
 /// When the configuration names no cluster, or the cluster does not answer.
-pub async fn check_cluster(config: &Config) -> Result<Checked, ServerError> {
+pub(crate) async fn check_cluster(config: &Config) -> Result<Checked, ServerError> {
     // A standby or a restore may repeat a write, whose index entries the check would have deleted for good.
     let store = connect_to_complete(config).await?;
     let checked = store.check().await;
     store.leave().await.map_err(ServerError::Cluster)?;
     checked.map_err(ServerError::Cluster)
-}
-
-/// The CQL statements that create the tables. This needs no connection.
-///
-/// # Errors
-/// When the configuration names no cluster.
-pub fn schema_script(config: &Config, release: Release) -> Result<String, ServerError> {
-    Ok(Tables::of(&Effective::of(config.clone()).into())?.schema().script(release))
 }
 
 /// What a [`Schema`] borrows.

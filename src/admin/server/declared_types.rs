@@ -4,7 +4,7 @@ use std::convert::Infallible;
 
 use tokio::sync::SetOnce;
 
-use super::error::{ServerError, StartError};
+use super::error::ServerError;
 use crate::admin::config::{Config, Declaration, Settings, declarations};
 use crate::admin::control::props_warnings::{index_warning, missing_index, unreached_buckets};
 use crate::admin::control::{creation_refusal, declared_type};
@@ -17,14 +17,14 @@ pub(super) struct DeclaredTypes(Vec<(Declaration, DeclaredType)>);
 
 impl DeclaredTypes {
     /// Reads and checks them. This needs no store.
-    pub(super) fn read(settings: &Settings, warnings: &mut Vec<String>) -> Result<Self, StartError> {
-        let all = declarations(&settings.extra.bucket_types, &settings.extra.bucket_types_dir, warnings);
+    pub(super) fn read(settings: &Settings, warnings: &mut Vec<String>) -> Result<Self, ServerError> {
+        let all = declarations(&settings.config.bucket_types, &settings.config.bucket_types_dir, warnings);
         let check =
             |given: Declaration| match declared_type(&given.name, &given.props_json, settings.config.n_val_default) {
                 Ok(checked) => Ok((given, checked)),
                 Err(reason) => Err(about(&given, &reason)),
             };
-        all.and_then(|all| all.into_iter().map(check).collect()).map(Self).map_err(StartError::BucketType)
+        all.and_then(|all| all.into_iter().map(check).collect()).map(Self).map_err(ServerError::BucketType)
     }
 
     /// The warnings that a server without search indexes would log.
@@ -36,9 +36,9 @@ impl DeclaredTypes {
 
     /// Creates the ready-made types if they are wanted, and then the declared ones. Then updates the properties that
     /// buckets inherit, which may be out of date after an upgrade, a crash or a change of `bucket_defaults`.
-    pub(super) async fn create(&self, buckets: &Buckets, config: &Config) -> Result<(), StartError> {
+    pub(super) async fn create(&self, buckets: &Buckets, config: &Config) -> Result<(), ServerError> {
         let refused =
-            |given: &Declaration, error: CreateError| StartError::BucketType(about(given, &creation_refusal(error)));
+            |given: &Declaration, error: CreateError| ServerError::BucketType(about(given, &creation_refusal(error)));
         // A type cannot be removed, so none is written unless all fit the stored ones.
         for (given, checked) in &self.0 {
             buckets.check_declaration(checked).await.map_err(|error| refused(given, error))?;
@@ -60,14 +60,12 @@ impl DeclaredTypes {
             changed.properties.retain(|property| !before.contains(property));
             let unreached = unreached_buckets(buckets, &given.name, &changed);
             for warning in missing_index(buckets, checked.change()).into_iter().chain(unreached) {
-                tracing::warn!(target: "ombak::server::declared_types", "{}", about(given, &warning));
+                tracing::warn!("{}", about(given, &warning));
             }
         }
         // A server with a full disk must still start.
         if let Err(error) = buckets.update_inherited_props(None).await {
-            tracing::warn!(
-                target: "ombak::server::declared_types",
-                %error,
+            tracing::warn!(%error,
                 "cannot update the properties that buckets inherit from their types; the next startup will try again"
             );
         }
@@ -85,11 +83,7 @@ impl DeclaredTypes {
         const FAILED: &str = "cannot create the bucket types declared in the configuration. The next startup will \
              fail unless this error is fixed";
         fence.opened().await;
-        let failure = self
-            .create(buckets, config)
-            .await
-            .err()
-            .inspect(|error| tracing::error!(target: "ombak::server::declared_types", %error, "{FAILED}"));
+        let failure = self.create(buckets, config).await.err().inspect(|error| tracing::error!(%error, "{FAILED}"));
         drop(made.set(failure.map(|error| format!("{FAILED}: {error}"))));
         std::future::pending().await
     }
@@ -100,7 +94,6 @@ fn warn_if_partitioned(error: &StoreError) -> bool {
     let is_partitioned = Cause::of(error) == Some(Cause::DatacenterUnreachable);
     if is_partitioned {
         tracing::warn!(
-            target: "ombak::server::declared_types",
             "the configured bucket types differ from the stored ones, which cannot be changed while a datacenter is \
              unreachable. Using the stored types: restart a server later to apply the configuration"
         );

@@ -51,7 +51,7 @@ impl ConnectionLimits {
             StoreKind::Embedded => usize::try_from(open_files_max()).unwrap_or(usize::MAX),
             StoreKind::Cassandra => FOR_CLUSTER_MAX.min(limit / 2),
         };
-        let for_downloads = if settings.extra.standby_of_archive.is_empty() { 0 } else { Storage::descriptors_max() };
+        let for_downloads = if settings.config.standby_of_archive.is_empty() { 0 } else { Storage::descriptors_max() };
         // The parent process may have passed on any number of them.
         let open = std::fs::read_dir("/dev/fd").map_or(SPARE + sockets.count(), Iterator::count);
         // Each listener also holds one connection that waits for its turn.
@@ -60,7 +60,6 @@ impl ConnectionLimits {
         let limits = wanted.within(free).ok_or_else(|| refused(io::Error::other(too_few.clone())))?;
         if limits != wanted {
             tracing::warn!(
-                target: "ombak::server::descriptors",
                 connections_max = limits.riak,
                 grpc_connections_max = limits.grpc,
                 "{too_few}, which is too few for the configured connection limits. The server has lowered those \

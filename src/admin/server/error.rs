@@ -14,13 +14,9 @@ use crate::store::embedded::OpenError;
 use crate::support::receipt::StoreError;
 use crate::support::tls::TlsError;
 
-/// A [`ServerError`], or a reason that it has no variant for. Programs may match all variants of that.
+/// Why the server does not start.
 #[derive(Debug, Error)]
-#[non_exhaustive]
-pub enum StartError {
-    /// A part of the server cannot start.
-    #[error(transparent)]
-    Server(ServerError),
+pub enum ServerError {
     /// A declared bucket type cannot be read or created. The text names its key or file.
     #[error("{0}")]
     BucketType(String),
@@ -29,19 +25,7 @@ pub enum StartError {
     Group(String),
     /// The archive of the configuration cannot be used, or the store is no standby of it.
     #[error("{0}")]
-    #[doc(hidden)]
     Archive(String),
-}
-
-impl<E: Into<ServerError>> From<E> for StartError {
-    fn from(error: E) -> Self {
-        Self::Server(error.into())
-    }
-}
-
-/// Why the server does not start.
-#[derive(Debug, Error)]
-pub enum ServerError {
     /// The store cannot open the data directory.
     #[error(transparent)]
     Open(#[from] OpenError),

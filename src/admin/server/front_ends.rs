@@ -28,7 +28,7 @@ use crate::engine::Engine;
 use crate::engine::atomix::Maps;
 use crate::group::Group;
 use crate::search::Search;
-use crate::support::door::{Accepting, BoundSocket, Budget, Listener};
+use crate::support::net::{Accepting, BoundSocket, Budget, Listener};
 use crate::support::telemetry::health::Health;
 use crate::support::telemetry::log_queue::{self, Stream};
 use crate::support::telemetry::report::Report;
@@ -93,7 +93,7 @@ impl FrontEnds {
             archive: archive.clone(),
             search: search.clone(),
         };
-        let report = parts.into_report(config, limits, !settings.extra.archive_url.is_empty());
+        let report = parts.into_report(config, limits, !settings.config.archive_url.is_empty());
         // This comes first, so that commands work as soon as a port takes connections.
         let mut control = ControlServer::bind(&config.data_dir)?;
         (control.connections_max, control.group.0, control.archive.0) = (limits.control, group.clone(), archive);
@@ -111,26 +111,26 @@ impl FrontEnds {
             let standbys = Box::new(Standbys { maps: maps.clone(), ca_file, feeds });
             MapAdmin { maps, standbys }
         });
-        let mut doors: Vec<_> =
+        let mut listeners: Vec<_> =
             riak.listeners.iter().map(|listener| format!("Riak clients on {}", listener.address())).collect();
-        doors.extend(riak.preview.as_ref().map(|listener| format!("the preview layout on {}", listener.address())));
-        doors.extend(riak.http.iter().map(|http| {
+        listeners.extend(riak.preview.as_ref().map(|listener| format!("the preview layout on {}", listener.address())));
+        listeners.extend(riak.http.iter().map(|http| {
             let over_tls = if http.is_over_tls() { " over TLS" } else { "" };
-            let served = if settings.extra.serves_riak() { "Riak's HTTP API" } else { "health and metrics" };
+            let served = if settings.config.serves_riak() { "Riak's HTTP API" } else { "health and metrics" };
             format!("{served}{over_tls} on {}", http.address())
         }));
-        doors.extend(riak.report.as_ref().map(|http| format!("health and metrics on {}", http.address())));
-        doors.extend(grpc.as_ref().map(|grpc| format!("maps over gRPC on {}", grpc.address())));
+        listeners.extend(riak.report.as_ref().map(|http| format!("health and metrics on {}", http.address())));
+        listeners.extend(grpc.as_ref().map(|grpc| format!("maps over gRPC on {}", grpc.address())));
         let (node_name, security) = (config.node_name.clone().into(), guard.security.clone());
-        let admin = Admin { engine, maps, security, node_name, started: Instant::now(), doors, report };
-        let consoles = riak.http.iter().filter(|_| settings.extra.serves_riak()).map(console_url).collect();
+        let admin = Admin { engine, maps, security, node_name, started: Instant::now(), listeners, report };
+        let consoles = riak.http.iter().filter(|_| settings.config.serves_riak()).map(console_url).collect();
         Ok(Self { riak, grpc, control, admin, guard, limits, data_dir: config.data_dir.clone(), consoles })
     }
 
-    pub(super) fn warn_of_open_doors(&self) {
+    pub(super) fn warn_of_open_listeners(&self) {
         let riak = self.riak.listeners.iter().chain(&self.riak.preview).map(Listener::address);
         let riak = riak.chain(self.riak.http.iter().map(HttpServer::address));
-        self.guard.warn_of_open_doors(riak.chain(self.grpc.iter().map(GrpcServer::address)));
+        self.guard.warn_of_open_listeners(riak.chain(self.grpc.iter().map(GrpcServer::address)));
     }
 
     /// Notes that the process belongs to another program. Returns what that needs to connect.
@@ -144,8 +144,8 @@ impl FrontEnds {
     /// Prints the served protocols and their addresses. The program that has started the server may wait for these
     /// lines.
     pub(super) fn announce(&self, membership: Option<String>) {
-        for door in &self.admin.doors {
-            print(format_args!("ombak {} serves {door}", env!("CARGO_PKG_VERSION")));
+        for listener in &self.admin.listeners {
+            print(format_args!("ombak {} serves {listener}", env!("CARGO_PKG_VERSION")));
         }
         self.consoles.iter().for_each(|url| print(format_args!("console at {url}")));
         membership.inspect(|line| print(format_args!("{line}")));
@@ -211,8 +211,8 @@ impl RiakFrontEnd {
         };
         let for_report = |address| service(address).for_report_only();
         let watches = watch_options(settings);
-        let for_clients = |address| match settings.extra.serves_riak() {
-            true => service(address).listing_keys_whole(settings.extra.list_keys_enabled).with_v1(watches.clone()),
+        let for_clients = |address| match settings.config.serves_riak() {
+            true => service(address).listing_keys_whole(settings.config.list_keys_enabled).with_v1(watches.clone()),
             false => for_report(address),
         };
         let mut http = Vec::new();

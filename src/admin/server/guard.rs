@@ -11,14 +11,14 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use super::error::ServerError;
-use crate::admin::config::{Config, Effective, Origin, PasswordHash, Settings, StoreKind};
+use crate::admin::config::{Config, Origin, PasswordHash, Settings, StoreKind};
 use crate::admin::control::administer_script;
 use crate::api::http::MetricsToken;
 use crate::domain::dot::ActorId;
 use crate::security::{Algorithm, LoginLimits, Logins, Network, Security, TlsSupport, TrustedProxies};
 use crate::store::StoreBase;
 use crate::store::memory::MemoryStore;
-use crate::support::door::ProxyProtocol;
+use crate::support::net::ProxyProtocol;
 use crate::support::text_file;
 use crate::support::tls::{Entrance, TlsFiles, TlsServer};
 
@@ -59,8 +59,8 @@ impl GuardFiles {
             warnings.extend(run_security_file(config, &draft, commands).await?.1);
         }
         // A restore from the archive may bring users too.
-        let starts_without_users = !may_have_users(config) && settings.extra.archive_url.is_empty();
-        if starts_without_users && !settings.extra.allow_anonymous && !draft.is_enabled() {
+        let starts_without_users = !may_have_users(config) && settings.config.archive_url.is_empty();
+        if starts_without_users && !settings.config.allow_anonymous && !draft.is_enabled() {
             return Err(ServerError::Anonymous);
         }
         Ok(warnings)
@@ -98,7 +98,7 @@ impl Guard {
         let GuardFiles { tls, hangup, metrics_token, mut commands } = files;
         let is_fenced = store.abilities().enter().is_err();
         let security = load_security(config, store).await?;
-        if !settings.extra.allow_anonymous {
+        if !settings.config.allow_anonymous {
             // A file without `enable` must store nothing, because the corrected file would no longer be read.
             let draft = security.draft();
             if !is_fenced {
@@ -118,7 +118,7 @@ impl Guard {
             false => run_security_file(config, &security, commands).await?.1,
         };
         for warning in warnings.into_iter().chain(expiry_warning(tls.as_ref())) {
-            tracing::warn!(target: "ombak::server::guard", "{warning}");
+            tracing::warn!("{warning}");
         }
         let limits = LoginLimits {
             checks_max: match config.password_checks_max {
@@ -127,8 +127,8 @@ impl Guard {
             },
             failures_per_minute_max: config.auth_failures_per_minute_max,
         };
-        let logins = Logins::behind(trusted_proxies(settings), security.clone(), limits)
-            .map_err(|cause| failed(config, cause))?;
+        let logins =
+            Logins::new(trusted_proxies(settings), security.clone(), limits).map_err(|cause| failed(config, cause))?;
         let login_timeout = Duration::from_millis(config.authentication_timeout_ms.into());
         let entrance = Entrance { tls, tls_required: config.tls_required, login_timeout };
         Ok(Self { entrance, security, logins, metrics_token, hangup })
@@ -144,17 +144,14 @@ impl Guard {
                 () = tokio::time::sleep(FILES_INTERVAL), if tls.is_some() => false,
             };
             let Some(tls) = &tls else {
-                tracing::info!(
-                    target: "ombak::server::guard",
-                    "SIGHUP ignored: there is no certificate to reload"
-                );
+                tracing::info!("SIGHUP ignored: there is no certificate to reload");
                 continue;
             };
             if is_asked || tls.is_outdated() {
                 match tls.reload() {
-                    Ok(()) => tracing::info!(target: "ombak::server::guard", "certificates reloaded"),
+                    Ok(()) => tracing::info!("certificates reloaded"),
                     Err(error) => {
-                        tracing::error!(target: "ombak::server::guard", %error, "cannot reload the certificates; the previous ones remain in use")
+                        tracing::error!(%error, "cannot reload the certificates; the previous ones remain in use")
                     }
                 }
             }
@@ -162,11 +159,10 @@ impl Guard {
     }
 
     /// Logs a warning if the operator may believe that the certificate alone keeps plain text away from gRPC.
-    pub(super) fn warn_of_plain_grpc(&self, effective: &Effective) {
-        let is_undecided = effective.origin("tls_required") == Origin::Default;
+    pub(super) fn warn_of_plain_grpc(&self, settings: &Settings) {
+        let is_undecided = settings.origin("tls_required") == Origin::Default;
         if self.entrance.tls.is_some() && is_undecided && !self.logins.are_asked_for() {
             tracing::warn!(
-                target: "ombak::server::guard",
                 "gRPC accepts unencrypted connections as well as TLS: set `tls_required = true` to require TLS on \
                  all listeners, or `tls_required = false` to silence this warning"
             );
@@ -174,12 +170,10 @@ impl Guard {
     }
 
     /// Logs a warning if everybody on the network can use the server without a login.
-    pub(super) fn warn_of_open_doors(&self, mut addresses: impl Iterator<Item = SocketAddr>) {
+    pub(super) fn warn_of_open_listeners(&self, mut addresses: impl Iterator<Item = SocketAddr>) {
         let is_guarded = self.entrance.tls.is_some() && self.logins.are_asked_for();
         if let Some(address) = addresses.find(|address| !address.ip().is_loopback() && !is_guarded) {
-            tracing::warn!(
-                target: "ombak::server::guard",
-                %address,
+            tracing::warn!(%address,
                 "other machines can reach this server, but TLS or authentication is disabled: set \
                  tls_certificate_file, then run `ombak security add-user` and `ombak security enable`"
             );
@@ -191,9 +185,7 @@ impl Guard {
 pub(super) fn hide_memory() {
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable) {
-        tracing::warn!(
-            target: "ombak::server::guard",
-            %error,
+        tracing::warn!(%error,
             "cannot protect the server's memory from other processes running as the same user"
         );
     }
@@ -220,12 +212,12 @@ async fn load_security(config: &Config, store: Arc<dyn StoreBase>) -> Result<Sec
         Some(TlsFiles { authorities: None, .. }) => TlsSupport::ServerOnly,
         Some(_) => TlsSupport::Mutual,
     };
-    Security::load_with_tls(store, algorithm, tls).await.map_err(|cause| failed(config, cause))
+    Security::load(store, algorithm, tls).await.map_err(|cause| failed(config, cause))
 }
 
 fn trusted_proxies(settings: &Settings) -> TrustedProxies {
     TrustedProxies(
-        settings.extra.trusted_networks().filter_map(|(address, bits)| Network::new(address, bits)).collect(),
+        settings.config.trusted_networks().filter_map(|(address, bits)| Network::new(address, bits)).collect(),
     )
 }
 

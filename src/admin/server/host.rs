@@ -26,11 +26,11 @@ impl Host {
 
     pub(super) fn announce(&self, front_ends: &mut FrontEnds, membership: Option<String>) {
         // The warning comes first, because whoever waits for the announcement may read the log at once.
-        front_ends.warn_of_open_doors();
+        front_ends.warn_of_open_listeners();
         match self {
             Self::Process { .. } => {
                 if cfg!(debug_assertions) {
-                    tracing::info!(target: "ombak::server", "{UNOPTIMIZED}");
+                    tracing::info!("{UNOPTIMIZED}");
                 }
                 front_ends.announce(membership);
             }
@@ -43,7 +43,7 @@ impl Host {
         if let Self::Process { .. } = self
             && let Err(error) = notify(state)
         {
-            tracing::warn!(target: "ombak::server::host", %error, "cannot write to NOTIFY_SOCKET");
+            tracing::warn!(%error, "cannot write to NOTIFY_SOCKET");
         }
     }
 

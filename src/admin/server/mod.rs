@@ -15,7 +15,7 @@ mod guard;
 mod host;
 mod machine;
 mod offline;
-pub mod options;
+pub(crate) mod options;
 mod preflight;
 mod report;
 pub(crate) mod restore;
@@ -40,33 +40,20 @@ use self::guard::Guard;
 use self::host::Host;
 use self::options::{engine_options, map_options};
 use self::preflight::Preflight;
-use crate::admin::config::{Config, Effective, Settings};
+use crate::admin::config::{Config, Settings};
 use crate::engine::atomix::Maps;
 use crate::engine::{Engine, EngineOptions, SearchSettings};
 use crate::search::{Search, SearchOptions};
 use crate::store::SEARCH_DIR;
 use crate::store::maps::MapStore;
 
-pub use self::cassandra::{check_cluster, create_schema, retire_slot, schema_script, slots};
-pub use self::error::{ServerError, StartError};
+pub(crate) use self::cassandra::{check_cluster, retire_slot};
+pub use self::error::ServerError;
 pub(crate) use self::offline::with_engine;
-pub use self::preflight::check_config;
+pub(crate) use self::preflight::check_config;
 pub use self::testing::TestServer;
-pub use crate::store::cassandra::schema::Release;
+pub(crate) use crate::store::cassandra::schema::Release;
 pub use crate::store::embedded::Idleness;
-
-/// Does the same as [`serve`], with a configuration that has no layers. A key counts as set unless it has its default.
-///
-/// # Errors
-/// When the server cannot start.
-pub async fn run(config: Config, idleness: Arc<Idleness>) -> Result<(), ServerError> {
-    let data_dir = config.data_dir.clone();
-    serve(&Effective::of(config).into(), idleness).await.map_err(|error| match error {
-        StartError::Server(error) => error,
-        // These come from keys that a `Config` does not have.
-        other => ServerError::DataDir { data_dir, cause: io::Error::other(other) },
-    })
-}
 
 /// Runs the server until a signal stops it.
 ///
@@ -74,10 +61,10 @@ pub async fn run(config: Config, idleness: Arc<Idleness>) -> Result<(), ServerEr
 ///
 /// # Errors
 /// When the server cannot start.
-pub async fn serve(effective: &Settings, idleness: Arc<Idleness>) -> Result<(), StartError> {
+pub async fn serve(settings: &Settings, idleness: Arc<Idleness>) -> Result<(), ServerError> {
     let host = Host::process().map_err(ServerError::Signals)?;
     guard::hide_memory();
-    serve_for(host, effective, idleness).await
+    serve_for(host, settings, idleness).await
 }
 
 /// The threads for a server, which tell the `Idleness` when they rest.
@@ -99,30 +86,29 @@ pub(crate) fn runtime(config: &Config) -> io::Result<(Runtime, Arc<Idleness>)> {
     Ok((runtime.map_err(|error| io::Error::other(format!("cannot start the worker threads: {error}")))?, idleness))
 }
 
-async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>) -> Result<(), StartError> {
-    let config = &effective.config;
-    let mut warnings = Vec::from_iter(effective.deprecation_warning());
-    let types = DeclaredTypes::read(effective, &mut warnings)?;
+async fn serve_for(mut host: Host, settings: &Settings, idleness: Arc<Idleness>) -> Result<(), ServerError> {
+    let config = &settings.config;
+    let mut warnings = Vec::new();
+    let types = DeclaredTypes::read(settings, &mut warnings)?;
     for warning in warnings {
-        tracing::warn!(target: "ombak::server", "{warning}");
+        tracing::warn!("{warning}");
     }
-    let (etcd, archives) = (group::etcd_options(effective)?, Archives::of(effective)?);
-    let Preflight { files, sockets, limits } = Preflight::run(effective).await?;
+    let (etcd, archives) = (group::etcd_options(settings)?, Archives::of(settings)?);
+    let Preflight { files, sockets, limits } = Preflight::run(settings).await?;
     guard::create_data_dir(&config.data_dir);
-    let (opening, is_embedded) = (Opening::new(&archives, effective), matches!(host, Host::Program { .. }));
+    let (opening, is_embedded) = (Opening::new(&archives, settings), matches!(host, Host::Program { .. }));
     let store = tokio::select! {
         biased;
         store = opening.open(&idleness, is_embedded) => store?,
         // Restoring an empty store may take long.
         () = host.stop(), if !archives.is_empty() => return Ok(()),
     };
-    let archiving = Running::start(archives, effective, &store).await?;
+    let archiving = Running::start(archives, settings, &store).await?;
     // The ready-made types come with the declared ones.
     let options = EngineOptions { create_default_types: false, ..engine_options(config) };
-    let (expiry, key_limits) = (options::expiry_options(effective), options::key_limits(effective));
-    let engine = Engine::start_within(store.objects(), options, expiry, options::budget(config), key_limits);
+    let engine = Engine::start(store.objects(), options);
     let engine = engine.await.map_err(|cause| ServerError::Engine { data_dir: config.data_dir.clone(), cause })?;
-    let search = open_search(effective, &engine);
+    let search = open_search(settings, &engine);
     let is_fenced = store.fence.cause().is_some();
     if !is_fenced && let Err(error) = types.create(engine.buckets(), config).await {
         store.close().await;
@@ -134,28 +120,28 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
         drop(engine.prepare_marks().await);
     }
     let maps = start_maps(store.maps(), config).await?;
-    let guard = Guard::new(effective, files, store.objects()).await?;
+    let guard = Guard::new(settings, files, store.objects()).await?;
     if sockets.grpc.is_some() {
-        guard.warn_of_plain_grpc(effective);
+        guard.warn_of_plain_grpc(settings);
     }
-    let group = group::open(effective, maps.as_ref(), etcd, sockets.grpc.as_ref().map(|grpc| grpc.address)).await?;
+    let group = group::open(settings, maps.as_ref(), etcd, sockets.grpc.as_ref().map(|grpc| grpc.address)).await?;
     let logins = guard.logins.clone();
-    archiving.attach(effective, &store, (&engine, maps.as_ref(), &guard.security)).await;
+    archiving.attach(settings, &store, (&engine, maps.as_ref(), &guard.security)).await;
     let parts = (maps.clone(), group.clone(), archiving.roles.clone(), search.clone());
     let clients = sockets.clients();
-    let mut front_ends = FrontEnds::open(effective, sockets, limits, engine.clone(), parts, guard)?;
+    let mut front_ends = FrontEnds::open(settings, sockets, limits, engine.clone(), parts, guard)?;
     let following = search.map(|search| search.follow());
-    host.announce(&mut front_ends, group::announcement(effective));
+    host.announce(&mut front_ends, group::announcement(settings));
 
     let stopping = CancellationToken::new();
     let health = front_ends.health();
     let mut serving = front_ends.serve(&stopping);
-    let mut member = group.map(|group| group::run(effective, &group, logins));
+    let mut member = group.map(|group| group::run(settings, &group, logins));
     host.tell_systemd(NotifyState::Ready);
     let served = async {
         let ended = tokio::select! {
             () = host.stop() => Ok(()),
-            error = group::failed(effective, member.as_mut()) => Err(error),
+            error = group::failed(settings, member.as_mut()) => Err(error),
         };
         health.stop();
         host.tell_systemd(NotifyState::Stopping);
@@ -164,21 +150,17 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
         }
         if config.shutdown_delay_ms > 0 && ended.is_ok() {
             // Load balancers need this time to notice, and their clients are served until then.
-            tracing::info!(
-                target: "ombak::server",
-                delay_ms = config.shutdown_delay_ms,
-                "shutdown requested: readiness checks now fail"
-            );
+            tracing::info!(delay_ms = config.shutdown_delay_ms, "shutdown requested: readiness checks now fail");
             tokio::select! {
                 () = sleep(Duration::from_millis(config.shutdown_delay_ms.into())) => {}
                 () = host.stop() => {}
             }
         }
-        tracing::info!(target: "ombak::server", "stopping: no longer accepting requests; send a second signal to stop immediately");
+        tracing::info!("stopping: no longer accepting requests; send a second signal to stop immediately");
         stopping.cancel();
         tokio::select! {
             () = serving.end() => {}
-            () = host.stop() => tracing::warn!(target: "ombak::server", "stopped immediately"),
+            () = host.stop() => tracing::warn!("stopped immediately"),
         }
         ended
     };
@@ -202,11 +184,11 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
 
 /// `None` if search is off.
 fn open_search(settings: &Settings, engine: &Engine) -> Option<Search> {
-    let (config, extra) = (&settings.config, &settings.extra);
-    let retention = Duration::from_millis(extra.search_retention_ms);
-    engine.buckets().set_search(SearchSettings { is_on: extra.search, retention });
-    let (dir, wait) = (config.data_dir.join(SEARCH_DIR), Duration::from_millis(extra.search_wait_ms.into()));
-    extra.search.then(|| Search::new(engine.clone(), SearchOptions { dir, wait }))
+    let config = &settings.config;
+    let retention = Duration::from_millis(config.search_retention_ms);
+    engine.buckets().set_search(SearchSettings { is_on: config.search, retention });
+    let (dir, wait) = (config.data_dir.join(SEARCH_DIR), Duration::from_millis(config.search_wait_ms.into()));
+    config.search.then(|| Search::new(engine.clone(), SearchOptions { dir, wait }))
 }
 
 /// Starts the Atomix maps if the store has any.

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use super::archive::storage;
 use super::error::ServerError;
-use super::options::{budget, engine_options, expiry_options, key_limits};
+use super::options::engine_options;
 use super::stores::OpenStore;
 use crate::admin::config::Settings;
-use crate::engine::{DeleteMode, Engine, EngineOptions, ExpiryOptions};
+use crate::engine::{DeleteMode, Engine, EngineOptions};
 use crate::store::embedded::Idleness;
 
 /// Opens the configured store, works on it, and closes it.
@@ -23,17 +23,16 @@ pub(crate) async fn with_engine<T>(
     let store = OpenStore::open(settings, Arc::new(Idleness::new(0)), false).await?;
     let opened = store.shipped().map(|(store, backlog)| (store.position(), backlog));
     // The server decides about these, and may have another configuration.
-    let options =
+    let mut options =
         EngineOptions { delete_mode: DeleteMode::Keep, create_default_types: false, ..engine_options(config) };
-    let expiry = ExpiryOptions { sweeps: false, ..expiry_options(settings) };
-    let done = match Engine::start_within(store.objects(), options, expiry, budget(config), key_limits(settings)).await
-    {
+    options.expiry.sweeps = false;
+    let done = match Engine::start(store.objects(), options).await {
         Ok(engine) => Ok(work(&engine).await),
         Err(cause) => Err(ServerError::Engine { data_dir: config.data_dir.clone(), cause }),
     };
     store.close().await;
     if opened.is_some_and(|(position, it)| it.state().position > position && it.state().data_since_us.is_some())
-        && let Ok(storage) = storage(settings, &settings.extra.archive_url)
+        && let Ok(storage) = storage(settings, &settings.config.archive_url)
         && let Err(error) = store.lineage.withdraw_clean_stop(&storage).await
     {
         let advice = "the archive does not know of these writes, so start this server before you promote a standby";

@@ -33,7 +33,7 @@ use crate::support::budget::{MemoryBudget, affordable_bytes};
 const OFFLINE_CACHE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// The memory that the store may take, in bytes.
-pub fn store_memory_bytes(config: &Config) -> u64 {
+pub(crate) fn store_memory_bytes(config: &Config) -> u64 {
     match config.store_memory_bytes_max {
         0 => (memory_bytes() / 4).max(MemoryShares::MEMORY_BYTES_MIN),
         memory_bytes_max => memory_bytes_max,
@@ -53,7 +53,7 @@ pub(super) fn budget(config: &Config) -> MemoryBudget {
 }
 
 /// The store's options. A new data directory gets the identity `actor`.
-pub fn store_options(config: &Config, actor: ActorId, idleness: Arc<Idleness>) -> EmbeddedOptions {
+pub(crate) fn store_options(config: &Config, actor: ActorId, idleness: Arc<Idleness>) -> EmbeddedOptions {
     let cache_bytes = (config.cache_size_bytes > 0).then_some(config.cache_size_bytes);
     let shares = MemoryShares::of(store_memory_bytes(config), cache_bytes);
     EmbeddedOptions {
@@ -71,7 +71,7 @@ pub fn store_options(config: &Config, actor: ActorId, idleness: Arc<Idleness>) -
 }
 
 /// The options of the Cassandra store. `holder` is a random number that identifies this process.
-pub fn cassandra_options(config: &Config, holder: u128) -> CassandraOptions {
+pub(crate) fn cassandra_options(config: &Config, holder: u128) -> CassandraOptions {
     CassandraOptions {
         write_deadline: ms(config.cassandra_write_deadline_ms),
         clock_skew_max: ms(config.cassandra_clock_skew_ms_max),
@@ -85,7 +85,7 @@ pub fn cassandra_options(config: &Config, holder: u128) -> CassandraOptions {
 }
 
 /// The options of connections that speak Riak's protocol.
-pub fn session_options(config: &Config) -> SessionOptions {
+pub(crate) fn session_options(config: &Config) -> SessionOptions {
     SessionOptions {
         frame_size_bytes_max: config.frame_size_bytes_max,
         connection_requests_max: config.connection_requests_max,
@@ -100,6 +100,15 @@ pub fn session_options(config: &Config) -> SessionOptions {
 /// The engine's options.
 pub fn engine_options(config: &Config) -> EngineOptions {
     EngineOptions {
+        expiry: ExpiryOptions {
+            after_default: Duration::from_millis(config.expire_after_ms_default),
+            ..ExpiryOptions::default()
+        },
+        key_limits: KeyLimits {
+            retention: Duration::from_millis(config.idempotency_retention_ms),
+            keys_max: config.idempotency_keys_max,
+        },
+        budget: budget(config),
         delete_mode: match config.delete_mode {
             DeleteMode::After { delay_ms } => engine::DeleteMode::After(ms(delay_ms)),
             DeleteMode::Immediate => engine::DeleteMode::After(Duration::ZERO),
@@ -129,25 +138,9 @@ pub fn engine_options(config: &Config) -> EngineOptions {
     }
 }
 
-/// The options for objects that expire.
-pub(super) fn expiry_options(settings: &Settings) -> ExpiryOptions {
-    ExpiryOptions {
-        after_default: Duration::from_millis(settings.extra.expire_after_ms_default),
-        ..ExpiryOptions::default()
-    }
-}
-
-/// The limits on idempotency keys.
-pub(super) fn key_limits(settings: &Settings) -> KeyLimits {
-    KeyLimits {
-        retention: Duration::from_millis(settings.extra.idempotency_retention_ms),
-        keys_max: settings.extra.idempotency_keys_max,
-    }
-}
-
 /// The options for watches.
 pub(super) fn watch_options(settings: &Settings) -> WatchOptions {
-    WatchOptions::new(Duration::from_millis(settings.extra.watch_interval_ms.into()), settings.extra.watchers_max)
+    WatchOptions::new(Duration::from_millis(settings.config.watch_interval_ms.into()), settings.config.watchers_max)
 }
 
 /// The properties of the default type.
@@ -202,7 +195,7 @@ pub fn map_options(config: &Config) -> MapOptions {
 }
 
 /// The options of the HTTP front end.
-pub fn http_options(config: &Config) -> HttpOptions {
+pub(crate) fn http_options(config: &Config) -> HttpOptions {
     HttpOptions {
         body_size_bytes_max: config.frame_size_bytes_max,
         request_timeout: ms(config.frame_timeout_ms),
@@ -220,7 +213,7 @@ pub fn http_options(config: &Config) -> HttpOptions {
 }
 
 /// The options of the gRPC front end.
-pub fn grpc_options(config: &Config) -> GrpcOptions {
+pub(crate) fn grpc_options(config: &Config) -> GrpcOptions {
     let advertised = config.grpc_advertised.rsplit_once(':');
     GrpcOptions {
         group_name: config.grpc_group_name.clone(),
@@ -243,7 +236,7 @@ pub fn grpc_options(config: &Config) -> GrpcOptions {
 }
 
 /// The options of the service that answers Riak's requests.
-pub fn service_options(config: &Config) -> ServiceOptions {
+pub(crate) fn service_options(config: &Config) -> ServiceOptions {
     ServiceOptions {
         node_name: config.node_name.clone().into(),
         server_version: config.server_version.clone().into(),

@@ -10,7 +10,7 @@ use super::archive::Archives;
 use super::cassandra::cluster;
 use super::declared_types::DeclaredTypes;
 use super::descriptors::ConnectionLimits;
-use super::error::{ServerError, StartError};
+use super::error::ServerError;
 use super::group::etcd_options;
 use super::guard::{GuardFiles, named};
 use super::options::engine_options;
@@ -35,22 +35,20 @@ pub(super) struct Preflight {
 
 impl Preflight {
     /// This changes nothing in the data directory.
-    pub(super) async fn run(effective: &Settings) -> Result<Self, ServerError> {
-        let config = &effective.config;
+    pub(super) async fn run(settings: &Settings) -> Result<Self, ServerError> {
+        let config = &settings.config;
         let data_dir = &config.data_dir;
         for check in [check_riak_files, Settings::check_service_user, check_mounts] {
-            check(effective).map_err(ServerError::Installation)?;
+            check(settings).map_err(ServerError::Installation)?;
         }
         // The store's lock would tell this too. But the other server often has the same addresses, which fail earlier.
         if ControlServer::is_served(data_dir).await? && config.store == StoreKind::Embedded {
             return Err(OpenError::Locked { dir: data_dir.clone() }.into());
         }
-        check_default_props(config)?
-            .iter()
-            .for_each(|warning| tracing::warn!(target: "ombak::server::preflight", "{warning}"));
+        check_default_props(config)?.iter().for_each(|warning| tracing::warn!("{warning}"));
         let files = GuardFiles::read(config).await?;
-        let sockets = Sockets::bind(effective).await?;
-        let limits = ConnectionLimits::new(effective, &sockets)?;
+        let sockets = Sockets::bind(settings).await?;
+        let limits = ConnectionLimits::new(settings, &sockets)?;
         Ok(Self { files, sockets, limits })
     }
 }
@@ -60,12 +58,12 @@ impl Preflight {
 ///
 /// # Errors
 /// The first fault.
-pub async fn check_config(settings: &Settings) -> Result<Vec<String>, StartError> {
+pub(crate) async fn check_config(settings: &Settings) -> Result<Vec<String>, ServerError> {
     let config = &settings.config;
     check_riak_files(settings).map_err(ServerError::Installation)?;
     let mut warnings = check_default_props(config)?;
     let types = DeclaredTypes::read(settings, &mut warnings)?;
-    warnings.extend(types.index_warnings(settings.extra.search));
+    warnings.extend(types.index_warnings(settings.config.search));
     Sockets::check(settings)?;
     etcd_options(settings)?;
     Archives::of(settings)?;
@@ -95,7 +93,7 @@ fn check_default_props(config: &Config) -> Result<Vec<String>, ServerError> {
 
 /// Refuses to ignore a Riak configuration that is mounted into the container.
 fn check_riak_files(settings: &Settings) -> Result<(), String> {
-    let Some(dir) = named(&settings.extra.refused_riak_config_dir) else { return Ok(()) };
+    let Some(dir) = named(&settings.config.refused_riak_config_dir) else { return Ok(()) };
     let has_content = |path: &Path| path.read_dir().map_or_else(|_| path.exists(), |mut files| files.next().is_some());
     let convert = "Run `ombak config convert` on Riak's configuration, and pass the settings as OMBAK_ variables";
     let declare = "Declare bucket types in OMBAK_BUCKET_TYPES, and users in OMBAK_SECURITY_FILE";
@@ -109,7 +107,7 @@ fn check_riak_files(settings: &Settings) -> Result<(), String> {
 
 /// Refuses a data directory or an archive that the sandbox of the server keeps it from writing or keeping.
 fn check_mounts(settings: &Settings) -> Result<(), String> {
-    let archive = match ArchiveUrl::parse(&settings.extra.archive_url) {
+    let archive = match ArchiveUrl::parse(&settings.config.archive_url) {
         Ok(ArchiveUrl::Directory(dir)) => Some(("archive_url", dir)),
         _ => None,
     };

@@ -14,7 +14,7 @@ use crate::engine::Engine;
 use crate::engine::atomix::Maps;
 use crate::group::Group;
 use crate::search::Search;
-use crate::support::door::{Budget, Door, connection_limit};
+use crate::support::net::{Budget, Protocol, connection_limit};
 use crate::support::receipt::Cause;
 use crate::support::telemetry::health::{Health, Look, Notice};
 use crate::support::telemetry::measure::Measure;
@@ -83,13 +83,15 @@ impl Parts {
             measures.extend(last_backup_seconds(&data_dir).map(|at| Measure::new(&metrics::LAST_BACKUP, at)));
             measures
         });
-        let connections_max = [(Door::Pbc, limits.riak), (Door::Http, limits.riak), (Door::Grpc, limits.grpc)];
+        let connections_max =
+            [(Protocol::Pbc, limits.riak), (Protocol::Http, limits.riak), (Protocol::Grpc, limits.grpc)];
         Report::new(health, move || {
             let mut measures = self.measures();
             measures.extend(disk_measures.get());
             measures.extend(connection_limit::measures());
-            let of_door = |(door, max): (Door, usize)| Measure::labelled(&metrics::CONNECTIONS_MAX, door.name(), max);
-            measures.extend(connections_max.map(of_door));
+            let of_protocol =
+                |(protocol, max): (Protocol, usize)| Measure::labelled(&metrics::CONNECTIONS_MAX, protocol.name(), max);
+            measures.extend(connections_max.map(of_protocol));
             measures
         })
         .with_top(top)

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::error::ServerError;
 use super::guard::proxy_protocol;
 use crate::admin::config::{OFF, Origin, Settings, StoreKind};
-use crate::support::door::{BoundSocket, Clients, Door};
+use crate::support::net::{BoundSocket, Clients, Protocol};
 use crate::support::sorting::DynSort;
 
 /// The sockets of all front ends. They do not listen yet. One that is off is `None`.
@@ -23,30 +23,30 @@ pub(super) struct Sockets {
 impl Sockets {
     /// Binds all addresses. A front end that is on only by default stays off if its address is not available. Only that
     /// for Riak's protocol is always needed, and in a group that for gRPC.
-    pub(super) async fn bind(effective: &Settings) -> Result<Self, ServerError> {
-        let config = &effective.config;
+    pub(super) async fn bind(settings: &Settings) -> Result<Self, ServerError> {
+        let config = &settings.config;
         let mut sockets = Self { pbc: Vec::new(), preview: None, http: None, https: None, metrics: None, grpc: None };
-        for address in config.pbc_listen.iter().filter(|_| effective.extra.serves_riak()) {
-            sockets.pbc.push(bind(effective, Door::Pbc, "pbc_listen", address).await?);
+        for address in config.pbc_listen.iter().filter(|_| settings.config.serves_riak()) {
+            sockets.pbc.push(bind(settings, Protocol::Pbc, "pbc_listen", address).await?);
         }
         let http = if config.tls_required { OFF } else { &config.http_listen };
         let grpc = if config.store == StoreKind::Embedded { &config.grpc_listen } else { OFF };
         let mut others = [
-            ("pbc_preview_listen", &*effective.extra.pbc_preview_listen, Door::Pbc, &mut sockets.preview),
-            ("http_listen", http, Door::Http, &mut sockets.http),
-            ("https_listen", &config.https_listen, Door::Http, &mut sockets.https),
-            ("metrics_listen", &config.metrics_listen, Door::Http, &mut sockets.metrics),
-            ("grpc_listen", grpc, Door::Grpc, &mut sockets.grpc),
+            ("pbc_preview_listen", &*settings.config.pbc_preview_listen, Protocol::Pbc, &mut sockets.preview),
+            ("http_listen", http, Protocol::Http, &mut sockets.http),
+            ("https_listen", &config.https_listen, Protocol::Http, &mut sockets.https),
+            ("metrics_listen", &config.metrics_listen, Protocol::Http, &mut sockets.metrics),
+            ("grpc_listen", grpc, Protocol::Grpc, &mut sockets.grpc),
         ];
-        let is_needed = |key| key == "grpc_listen" && effective.extra.is_member();
-        let is_default = |key| effective.origin(key) == Origin::Default && !is_needed(key);
+        let is_needed = |key| key == "grpc_listen" && settings.config.is_member();
+        let is_default = |key| settings.origin(key) == Origin::Default && !is_needed(key);
         // A default must not take an address that is set for another front end.
         others.dyn_sort_by_key(|(key, ..)| is_default(*key));
-        for (key, address, door, socket) in others.into_iter().filter(|(_, address, ..)| *address != OFF) {
-            match bind(effective, door, key, address).await {
+        for (key, address, protocol, socket) in others.into_iter().filter(|(_, address, ..)| *address != OFF) {
+            match bind(settings, protocol, key, address).await {
                 Ok(bound) => *socket = Some(bound),
                 Err(error) if is_default(key) => {
-                    tracing::warn!(target: "ombak::server::sockets", "{error}; the server starts without this listener")
+                    tracing::warn!("{error}; the server starts without this listener")
                 }
                 Err(error) => return Err(error),
             }
@@ -55,16 +55,16 @@ impl Sockets {
     }
 
     /// Refuses an address that is written for two listeners. This binds nothing.
-    pub(super) fn check(effective: &Settings) -> Result<(), ServerError> {
-        let config = &effective.config;
+    pub(super) fn check(settings: &Settings) -> Result<(), ServerError> {
+        let config = &settings.config;
         let others = [
-            ("pbc_preview_listen", effective.extra.pbc_preview_listen.as_str()),
+            ("pbc_preview_listen", settings.config.pbc_preview_listen.as_str()),
             ("http_listen", if config.tls_required { OFF } else { config.http_listen.as_str() }),
             ("https_listen", config.https_listen.as_str()),
             ("metrics_listen", config.metrics_listen.as_str()),
             ("grpc_listen", config.grpc_listen.as_str()),
         ];
-        let set = others.into_iter().filter(|(key, _)| effective.origin(key) != Origin::Default);
+        let set = others.into_iter().filter(|(key, _)| settings.origin(key) != Origin::Default);
         let needed = config.pbc_listen.iter().map(|address| ("pbc_listen", address.as_str())).chain(set);
         let mut taken = HashMap::new();
         for (key, address) in needed.filter(|(_, address)| *address != OFF && !address.ends_with(":0")) {
@@ -90,22 +90,23 @@ impl Sockets {
     }
 }
 
-async fn bind(effective: &Settings, door: Door, key: &str, address: &str) -> Result<BoundSocket, ServerError> {
-    let keepalive_ms = effective.config.keepalive_ms;
+async fn bind(settings: &Settings, protocol: Protocol, key: &str, address: &str) -> Result<BoundSocket, ServerError> {
+    let keepalive_ms = settings.config.keepalive_ms;
     // gRPC has pings of its own.
-    let keepalive = (keepalive_ms > 0 && door != Door::Grpc).then(|| Duration::from_millis(keepalive_ms.into()));
-    let mut socket = BoundSocket::bind(door, address, keepalive).await.map_err(|cause| {
+    let keepalive =
+        (keepalive_ms > 0 && protocol != Protocol::Grpc).then(|| Duration::from_millis(keepalive_ms.into()));
+    let mut socket = BoundSocket::bind(protocol, address, keepalive).await.map_err(|cause| {
         let flag = match key {
             "pbc_listen" => " or flag --pbc",
             "http_listen" => " or flag --http",
             "grpc_listen" => " or flag --grpc",
             _ => "",
         };
-        let text = format!("{cause}; key `{key}`{flag} sets the address ({})", effective.origin(key));
+        let text = format!("{cause}; key `{key}`{flag} sets the address ({})", settings.origin(key));
         ServerError::Listen { address: address.to_owned(), cause: io::Error::new(cause.kind(), text) }
     })?;
-    if effective.extra.has_proxy_protocol(key, address) {
-        socket.proxy_protocol = proxy_protocol(effective);
+    if settings.config.has_proxy_protocol(key, address) {
+        socket.proxy_protocol = proxy_protocol(settings);
     }
     Ok(socket)
 }
@@ -115,7 +116,7 @@ mod tests {
     use std::net::TcpListener;
 
     use super::*;
-    use crate::admin::config::{Config, Effective};
+    use crate::admin::config::{Config, Settings};
 
     const FREE: &str = "127.0.0.1:0";
 
@@ -123,7 +124,7 @@ mod tests {
     async fn bound([pbc, http, grpc]: [&str; 3], set: &[&'static str]) -> Result<Sockets, ServerError> {
         let (pbc_listen, http_listen, grpc_listen) = (vec![pbc.into()], http.into(), grpc.into());
         let config = Config { pbc_listen, http_listen, grpc_listen, ..Config::default() };
-        Sockets::bind(&Effective { config, origins: set.iter().map(|key| (*key, Origin::Flag)).collect() }.into()).await
+        Sockets::bind(&Settings::of_config(config, set)).await
     }
 
     #[tokio::test]

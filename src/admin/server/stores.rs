@@ -39,13 +39,13 @@ enum Kind {
 impl OpenStore {
     /// `serves` tells a server from a command.
     pub(super) async fn open(settings: &Settings, idleness: Arc<Idleness>, serves: bool) -> Result<Self, ServerError> {
-        let (config, extra) = (&settings.config, &settings.extra);
-        let fence = Arc::new(Fence::new(extra.standby_stale_reads));
-        let of_directory = Arc::new(Backlog::new(&config.data_dir, extra.archive_backlog_bytes_max));
-        let backlog = (!extra.archive_url.is_empty()).then(|| of_directory.clone());
+        let config = &settings.config;
+        let fence = Arc::new(Fence::new(config.standby_stale_reads));
+        let of_directory = Arc::new(Backlog::new(&config.data_dir, config.archive_backlog_bytes_max));
+        let backlog = (!config.archive_url.is_empty()).then(|| of_directory.clone());
         // Writes pay for a fence only if it can ever be closed.
         let needed =
-            Some(fence.clone()).filter(|_| !serves || backlog.is_some() || !extra.standby_of_archive.is_empty());
+            Some(fence.clone()).filter(|_| !serves || backlog.is_some() || !config.standby_of_archive.is_empty());
         let kind = match config.store {
             StoreKind::Embedded => {
                 Kind::Embedded(Arc::new(open_embedded(config, idleness, backlog.clone())?.behind(needed)))
@@ -76,7 +76,6 @@ impl OpenStore {
         let of_original = store.following.take_if(|following| !following.holds_for(objects.identity()));
         if serves && of_original.is_some_and(|following| following.is_resyncing && !following.is_promoted) {
             tracing::warn!(
-                target: "ombak::server",
                 "this is a copy of a standby that was recovering from a gap: its objects are from different times"
             );
             // The record would prevent backups forever. After a failure, the next start tries again.
@@ -124,9 +123,7 @@ impl OpenStore {
             Kind::Embedded(store) => store.close(),
             Kind::Cassandra(store) => {
                 if let Err(error) = store.leave().await {
-                    tracing::warn!(
-                        target: "ombak::server::stores",
-                        %error,
+                    tracing::warn!(%error,
                         "cannot release this server's Cassandra slot; the slot becomes free when its lease expires"
                     );
                 }

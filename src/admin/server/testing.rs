@@ -120,7 +120,7 @@ impl Running {
 impl Drop for Running {
     fn drop(&mut self) {
         if let Err(error) = self.end() {
-            tracing::error!(target: "ombak::server::testing", %error, "the test server had failed");
+            tracing::error!(%error, "the test server had failed");
         }
     }
 }

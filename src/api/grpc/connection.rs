@@ -13,7 +13,7 @@ use tonic::transport::server::Connected;
 
 use super::login_timeout::{LoginState, LoginTimeout};
 use crate::security::Logins;
-use crate::support::door::{Accepted, Accepting, Caller, ConnectionPermit, Door, Listener, accept};
+use crate::support::net::{Accepted, Accepting, Caller, ConnectionPermit, Listener, Protocol, accept};
 use crate::support::telemetry::clients::Client;
 use crate::support::telemetry::task;
 use crate::support::tls::{self, Entrance, MaybeTls, Protocols};
@@ -74,7 +74,7 @@ impl Peer {
             Either::Left(_) => (false, None),
             Either::Right(stream) => (true, tls::common_name(stream).map(Into::into)),
         };
-        Self { caller, is_secret, common_name, login, client: Client::connect(caller.door.name(), caller.peer) }
+        Self { caller, is_secret, common_name, login, client: Client::connect(caller.protocol.name(), caller.peer) }
     }
 }
 
@@ -113,7 +113,7 @@ impl AsyncRead for Connection {
         }
         let bytes = buffer.filled().len() - before;
         self.timeout.note_received(bytes);
-        Door::Grpc.note_received(bytes);
+        Protocol::Grpc.note_received(bytes);
         read
     }
 }
@@ -121,7 +121,7 @@ impl AsyncRead for Connection {
 /// Counts the bytes of a write.
 fn note_sent(written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
     if let Poll::Ready(Ok(bytes)) = written {
-        Door::Grpc.note_sent(bytes);
+        Protocol::Grpc.note_sent(bytes);
     }
     written
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Sleep, sleep};
 
-use crate::support::door::Caller;
+use crate::support::net::Caller;
 
 /// The length of the preface of HTTP/2.
 const PREFACE_BYTES: usize = 24;
@@ -91,13 +91,13 @@ mod tests {
     use std::task::Waker;
 
     use super::*;
-    use crate::support::door::Door;
+    use crate::support::net::Protocol;
 
     const TIMEOUT: Duration = Duration::from_secs(30);
 
     async fn survives(timeout: &mut LoginTimeout) -> bool {
         sleep(TIMEOUT * 2).await;
-        timeout.check(&mut Context::from_waker(Waker::noop()), Caller { door: Door::Grpc, peer: None }).is_ok()
+        timeout.check(&mut Context::from_waker(Waker::noop()), Caller { protocol: Protocol::Grpc, peer: None }).is_ok()
     }
 
     #[tokio::test(start_paused = true)]

@@ -32,4 +32,4 @@ pub(crate) use self::client::{ClientError, MapClient};
 pub(crate) use self::group::dial;
 pub use self::options::GrpcOptions;
 pub use self::server::GrpcServer;
-pub use self::standby::feed::{FeedError, FeedLogin, FeedOptions, FeedPhase, FeedProgress, Tell, feed};
+pub use self::standby::feed::{FeedLogin, FeedOptions, FeedPhase, FeedProgress, Tell, feed};

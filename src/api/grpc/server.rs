@@ -44,7 +44,7 @@ use crate::engine::atomix::Maps;
 use crate::group::Group;
 use crate::security::Logins;
 use crate::support::budget::{MemoryBudget, Pool};
-use crate::support::door::{Accepting, Listener};
+use crate::support::net::{Accepting, Listener};
 use crate::support::telemetry::health::Health;
 use crate::support::telemetry::request::RequestLog;
 use crate::support::tls::Entrance;
@@ -139,7 +139,7 @@ impl GrpcServer {
             StandbyServiceServer::new(StandbyServer { maps: maps.clone() }).max_decoding_message_size(size_max);
         let (Ok(reflection), Ok(reflection_alpha)) = (reflection().build_v1(), reflection().build_v1alpha()) else {
             // The descriptors are a part of the program, and a test reads them.
-            tracing::error!(target: "ombak::grpc::server", "the descriptors of the gRPC services cannot be read");
+            tracing::error!("the descriptors of the gRPC services cannot be read");
             return;
         };
         let mut reported = [None; HEALTH_SERVICES.len()];
@@ -192,12 +192,10 @@ impl GrpcServer {
         tokio::select! {
             result = served => {
                 if let Err(error) = result {
-                    tracing::error!(target: "ombak::grpc::server", %error, "the gRPC listener ended");
+                    tracing::error!(%error, "the gRPC listener ended");
                 }
             }
-            () = drained => tracing::warn!(
-                target: "ombak::grpc::server",
-                "closing gRPC connections that did not finish before the shutdown timeout"
+            () = drained => tracing::warn!("closing gRPC connections that did not finish before the shutdown timeout"
             ),
             () = following => {}
         }

@@ -13,7 +13,7 @@ use super::connection::Peer;
 use super::login::LoggedUser;
 use super::monitored::Monitored;
 use crate::security::TrustedProxies;
-use crate::support::door::{Caller, Door};
+use crate::support::net::{Caller, Protocol};
 use crate::support::telemetry::clients::Running;
 use crate::support::telemetry::monitor;
 use crate::support::telemetry::request::{RequestInfo, RequestLog, RequestTrace, TraceContext};
@@ -22,7 +22,7 @@ use crate::support::telemetry::task::caught;
 use crate::support::telemetry::work::counted;
 
 /// The names of the requests in metrics.
-static KINDS: LazyLock<RequestKinds> = LazyLock::new(|| RequestKinds::new(Door::Grpc.name(), REQUESTS));
+static KINDS: LazyLock<RequestKinds> = LazyLock::new(|| RequestKinds::new(Protocol::Grpc.name(), REQUESTS));
 
 /// All requests, except those of old versions of the reflection service.
 const REQUESTS: [&str; 14] = [
@@ -73,7 +73,7 @@ where
         let context = TraceContext::of(request.headers());
         let info = move || RequestInfo {
             request: uri.path().trim_start_matches('/').to_owned().into(),
-            door: caller.door.name(),
+            protocol: caller.protocol.name(),
             peer: caller.to_string(),
             user: user.as_ref().and_then(|user| user.0.get().cloned()),
             trace: context.clone(),
@@ -107,7 +107,7 @@ where
 /// The sender of a request.
 fn caller<A>(request: &Request<A>) -> Caller {
     let peer = request.extensions().get::<Peer>();
-    peer.map_or(Caller { door: Door::Grpc, peer: None }, |peer| peer.caller)
+    peer.map_or(Caller { protocol: Protocol::Grpc, peer: None }, |peer| peer.caller)
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use super::standby;
 use super::work::AtWork;
 use crate::engine::{Engine, EngineError};
 use crate::support::budget::Reservation;
-use crate::support::door::Caller;
+use crate::support::net::Caller;
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::clients::Running;
 use crate::support::telemetry::monitor::{self, NAME_BYTES_MAX, Sighting};
@@ -186,7 +186,7 @@ fn info(server: &Server, head: &Head, label: &Label<'_>) -> RequestInfo {
     let client = server.logins.as_ref().and_then(|logins| logins.proxies().client(head.caller.peer, &head.headers));
     RequestInfo {
         request: format!("{} {}", head.method, label.route).into(),
-        door: head.caller.door.name(),
+        protocol: head.caller.protocol.name(),
         peer: Caller { peer: client.or(head.caller.peer), ..head.caller }.to_string(),
         user: head.login.get().and_then(|login| login.user()).map(str::to_owned),
         bucket_type: label.bucket.map(|bucket| text(&bucket.bucket_type)).unwrap_or_default(),

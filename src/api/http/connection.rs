@@ -22,7 +22,7 @@ use super::response::{HEADERS_MAX, Response};
 use super::wire::{Patience, Wire};
 use super::work::{AtWork, InWork};
 use crate::security::{Access, Logins};
-use crate::support::door::{Budget, Caller, SMALL_BYTES_MAX, SharedSocket};
+use crate::support::net::{Budget, Caller, SMALL_BYTES_MAX, SharedSocket};
 use crate::support::telemetry::{clients, task};
 
 /// The number of unread bytes of bodies that an HTTP/2 connection may send.
@@ -120,7 +120,7 @@ impl Server {
         let HttpOptions { request_timeout, write_timeout, idle_timeout, login_timeout, .. } = self.options;
         let login = since.checked_add(login_timeout).filter(|_| self.requires_login());
         let patience = Patience { head: request_timeout, write: write_timeout, idle: idle_timeout, login };
-        let in_work = InWork::of(clients::Client::connect(caller.door.name(), caller.peer));
+        let in_work = InWork::of(clients::Client::connect(caller.protocol.name(), caller.peer));
         let wire = Wire::new(stream, socket, patience, in_work.clone());
         let service = service_fn(|request| {
             let at_work = in_work.begin(request.version() == Version::HTTP_2);
@@ -135,7 +135,7 @@ impl Server {
             }
         };
         if let Err(error) = ended {
-            tracing::debug!(target: "ombak::http::connection", %error, peer = %caller, "an HTTP connection ended");
+            tracing::debug!(%error, peer = %caller, "an HTTP connection ended");
         }
     }
 }

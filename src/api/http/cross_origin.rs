@@ -72,7 +72,7 @@ fn log_refused(head: &Head, url: Option<&str>) {
         format!("{}://{}:{port}", if is_secure { "https" } else { "http" }, refused::shortened(&host))
     });
     let reason = format!("the origin {} is not in http_allowed_origins", origin.as_deref().unwrap_or("null"));
-    refused::connection(head.caller.door.name(), head.caller.peer, &reason);
+    refused::connection(head.caller.protocol.name(), head.caller.peer, &reason);
 }
 
 impl Guests {

@@ -18,7 +18,7 @@ use super::work::AtWork;
 use crate::domain::key::ObjectName;
 use crate::security::{Access, NoAccess};
 use crate::support::budget::Reservation;
-use crate::support::door::Share;
+use crate::support::net::Share;
 use crate::support::telemetry::monitor;
 use crate::support::telemetry::request::Severity;
 use crate::support::telemetry::top::busiest;

@@ -54,14 +54,14 @@ use crate::api::riak::ServiceOptions;
 use crate::engine::{Engine, WatchOptions};
 use crate::search::Search;
 use crate::security::Logins;
-use crate::support::door::{Accepted, Accepting, Budget, Caller, Listener, accept};
+use crate::support::net::{Accepted, Accepting, Budget, Caller, Listener, accept};
 use crate::support::telemetry::report::Report;
 use crate::support::tls::{self, Entrance, Protocols};
 
 pub use self::connection::Client;
 pub(crate) use self::console::CONSOLE_PATH;
 pub use self::options::HttpOptions;
-pub use self::token::MetricsToken;
+pub(crate) use self::token::MetricsToken;
 
 /// Serves connections. Cloning gives another handle to the same service.
 #[derive(Clone)]
@@ -142,9 +142,9 @@ impl HttpService {
         }
     }
 
-    /// Enables `/v1` without watches. This is public only for the tests that run servers in virtual time.
-    #[doc(hidden)]
-    pub fn with_json_api(self) -> Self {
+    /// Enables `/v1` without watches.
+    #[cfg(test)]
+    pub(crate) fn with_json_api(self) -> Self {
         self.with_v1(WatchOptions::new(std::time::Duration::MAX, 0))
     }
 
@@ -212,7 +212,7 @@ fn is_under(request: &Request<Incoming>, path: &str) -> bool {
 }
 
 /// A listener and its service.
-pub struct HttpServer {
+pub(crate) struct HttpServer {
     listener: Listener,
     service: HttpService,
     entrance: Entrance,
@@ -220,33 +220,33 @@ pub struct HttpServer {
 
 impl HttpServer {
     /// A server on a bound address, without TLS.
-    pub fn new(listener: Listener, service: HttpService) -> Self {
+    pub(crate) fn new(listener: Listener, service: HttpService) -> Self {
         Self { listener, service, entrance: Entrance::default() }
     }
 
     /// The same server, whose clients must begin with a TLS handshake.
-    pub fn over_tls(self, entrance: Entrance) -> Self {
+    pub(crate) fn over_tls(self, entrance: Entrance) -> Self {
         Self { service: self.service.secured(), entrance: Entrance { tls_required: true, ..entrance }, ..self }
     }
 
     /// The same server, which checks logins if security is enabled.
-    pub fn guarded_by(self, logins: Logins) -> Self {
+    pub(crate) fn guarded_by(self, logins: Logins) -> Self {
         Self { service: self.service.guarded_by(logins), ..self }
     }
 
     /// Whether clients must begin with a TLS handshake.
-    pub fn is_over_tls(&self) -> bool {
+    pub(crate) fn is_over_tls(&self) -> bool {
         self.entrance.tls_required
     }
 
     /// The address that was bound.
-    pub fn address(&self) -> SocketAddr {
+    pub(crate) fn address(&self) -> SocketAddr {
         self.listener.address()
     }
 
     /// Serves until `stopping` is cancelled. After that, requests in work may go on until the drain timeout. Batches
     /// that have begun to write are completed even after that.
-    pub async fn serve(self, accepting: Accepting, stopping: CancellationToken) {
+    pub(crate) async fn serve(self, accepting: Accepting, stopping: CancellationToken) {
         let Self { listener, service, entrance } = self;
         let batches = TaskTracker::new();
         let service = HttpService { batches: batches.clone(), ..service };

@@ -9,7 +9,7 @@ use hyper::{HeaderMap, Method, Uri, Version};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, percent_encode};
 
 use crate::security::Access;
-use crate::support::door::{Caller, SMALL_BYTES_MAX};
+use crate::support::net::{Caller, SMALL_BYTES_MAX};
 
 /// The greatest number of simultaneous requests on an HTTP/2 connection.
 pub(super) const STREAMS_MAX: u32 = 100;
@@ -135,7 +135,7 @@ mod tests {
             let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
             Self::new(
                 request.body(()).unwrap().into_parts().0,
-                Caller { door: crate::support::door::Door::Http, peer: None },
+                Caller { protocol: crate::support::net::Protocol::Http, peer: None },
             )
         }
     }

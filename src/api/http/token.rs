@@ -40,9 +40,7 @@ impl MetricsToken {
                 false
             }
             Ok(Err(error)) => {
-                tracing::error!(
-                    target: "ombak::http::token",
-                    %error, path = %self.0.display(),
+                tracing::error!(%error, path = %self.0.display(),
                     "cannot use metrics_token_file; all tokens are rejected"
                 );
                 false

@@ -14,7 +14,7 @@ use super::framing::{Framing, SPOILER};
 use super::oversize::explained;
 use super::url_escapes::escaped;
 use super::work::InWork;
-use crate::support::door::{Door, SharedSocket};
+use crate::support::net::{Protocol, SharedSocket};
 
 /// The time limits for a client.
 #[derive(Clone, Copy, Debug)]
@@ -114,7 +114,7 @@ impl<S> Wire<S> {
     /// Notes the result of a write.
     fn wrote(&mut self, written: Poll<io::Result<usize>>, ctx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         if let Poll::Ready(Ok(bytes)) = written {
-            Door::Http.note_sent(bytes);
+            Protocol::Http.note_sent(bytes);
         }
         if written.is_ready() && !self.framing.is_in_head() {
             self.began = Instant::now();
@@ -162,7 +162,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Wire<S> {
         }
         let filled = buffer.filled().len();
         if let Poll::Ready(read) = Pin::new(&mut wire.stream).poll_read(ctx, buffer) {
-            Door::Http.note_received(buffer.filled().len() - filled);
+            Protocol::Http.note_received(buffer.filled().len() - filled);
             if read.is_ok() && buffer.filled().len() == filled && matches!(wire.framing, Framing::Rest) {
                 wire.has_ended = true;
                 wire.in_work.note_client_end();

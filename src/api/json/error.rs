@@ -8,7 +8,7 @@ use crate::support::erlang::print;
 /// An operation is malformed. `place` is the path to the error, as names and positions.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("operation{}{}: {fault}", if place.is_empty() { "" } else { " at " }, place.join("."))]
-pub struct OperationError {
+pub(crate) struct OperationError {
     place: Vec<String>,
     pub(crate) fault: Fault,
 }

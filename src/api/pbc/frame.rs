@@ -13,7 +13,7 @@ use tokio_util::codec::{Decoder, Encoder};
 const LENGTH_BYTES: usize = 4;
 const CODE_BYTES: usize = 1;
 /// The length and the code, which come before a payload.
-pub const HEADER_BYTES: usize = LENGTH_BYTES + CODE_BYTES;
+pub(crate) const HEADER_BYTES: usize = LENGTH_BYTES + CODE_BYTES;
 
 /// The most by which the buffer grows ahead of the bytes that have arrived.
 const READ_AHEAD_BYTES: usize = 64 * 1024;
@@ -32,7 +32,7 @@ pub struct Frame {
 ///
 /// # Errors
 /// [`FrameError::TooLarge`] when the payload is too long for a length of 4 bytes.
-pub fn header(code: u8, payload_bytes: usize) -> Result<[u8; HEADER_BYTES], FrameError> {
+pub(crate) fn header(code: u8, payload_bytes: usize) -> Result<[u8; HEADER_BYTES], FrameError> {
     let length = CODE_BYTES + payload_bytes;
     let announced = u32::try_from(length)
         .map_err(|_| FrameError::TooLarge { length_bytes: length, max_bytes: u32::MAX as usize })?;

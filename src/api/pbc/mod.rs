@@ -7,8 +7,8 @@
 //!
 //! [`client`] is the other side of the protocol. The commands and the import from Riak use it.
 
-pub mod client;
-pub mod frame;
+pub(crate) mod client;
+pub(crate) mod frame;
 pub(crate) mod message;
 pub(crate) mod service;
-pub mod session;
+pub(crate) mod session;

@@ -10,7 +10,7 @@ use crate::domain::index::{INTEGER_DIGITS_MAX, IndexRange, Integer, Posting, Ter
 use crate::support::erlang::external::{Reader, Token, encode_tokens};
 
 /// The continuation after this posting: a term and a key, or only the key.
-pub fn encode(last: &Posting) -> Bytes {
+pub(crate) fn encode(last: &Posting) -> Bytes {
     let key = Token::Binary(last.key.clone());
     let parts = match &last.term {
         None => vec![key],
@@ -23,7 +23,7 @@ pub fn encode(last: &Posting) -> Bytes {
 
 /// Parses a continuation. Returns `None` if it is malformed. Like Riak, this ignores blanks, and everything behind the
 /// term.
-pub fn decode(token: &[u8]) -> Option<Posting> {
+pub(crate) fn decode(token: &[u8]) -> Option<Posting> {
     let digits: Vec<u8> = token.iter().copied().filter(|byte| !b" \t\r\n".contains(byte)).collect();
     let bytes = Bytes::from(BASE64.decode(digits).ok()?);
     let mut reader = Reader::new(&bytes).ok()?;
@@ -45,12 +45,12 @@ pub fn decode(token: &[u8]) -> Option<Posting> {
 
 /// The continuation of a query whose page ended with this posting. In an `exact` query, for a single term, it consists
 /// of the key only.
-pub fn of_page(last: Posting, exact: bool) -> Bytes {
+pub(crate) fn of_page(last: Posting, exact: bool) -> Bytes {
     encode(&Posting { term: last.term.filter(|_| !exact), ..last })
 }
 
 /// The position in a continuation. Returns `None` if it does not belong to such a query.
-pub fn position(token: &[u8], range: &IndexRange, exact: bool) -> Option<Posting> {
+pub(crate) fn position(token: &[u8], range: &IndexRange, exact: bool) -> Option<Posting> {
     match (range, decode(token)?) {
         (IndexRange::Keys { .. }, posting @ Posting { term: None, .. }) => Some(posting),
         (IndexRange::Terms { from, .. }, Posting { term: None, key }) if exact => {

@@ -49,6 +49,6 @@ pub(crate) async fn increment(
     let update = Update { operation: Operation::Counter(amount), context: None, options };
     let mut sum = Sum::default();
     let updated =
-        engine.update_with(name, bucket, update, guarantees, return_value.then_some(&mut sum as _), receipt).await?;
+        engine.update(name, bucket, update, guarantees, return_value.then_some(&mut sum as _), receipt).await?;
     Ok(updated.into_result().map(|_| return_value.then_some(sum.0)))
 }

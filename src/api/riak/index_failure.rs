@@ -8,7 +8,7 @@ use crate::support::erlang::print::{binary, string};
 pub(crate) const FAILURES_SHOWN_MAX: usize = 100;
 
 /// The failure, printed as an Erlang term.
-pub fn index_failure(failure: &IndexFailure) -> String {
+pub(crate) fn index_failure(failure: &IndexFailure) -> String {
     match failure {
         IndexFailure::UnknownType { name } => format!("{{unknown_field_type,{}}}", binary(name)),
         IndexFailure::NoValue { name } => format!("{{field_parsing_failed,{{{},undefined}}}}", binary(name)),

@@ -9,7 +9,7 @@ use crate::security::{Access, NoAccess, Permission, Place};
 ///
 /// # Errors
 /// When the client lacks a permission.
-pub fn check_job(access: &Access, job: &Job) -> Result<(), NoAccess> {
+pub(crate) fn check_job(access: &Access, job: &Job) -> Result<(), NoAccess> {
     if access.is_unlimited() {
         return Ok(());
     }
@@ -36,7 +36,7 @@ pub(crate) fn check_job_or_search(access: &Access, job: &Job, search: Option<&Se
 
 /// Checks the buckets that phases read. Phases can add inputs of their own, and the sender must be allowed to run jobs
 /// on these too.
-pub fn read_guard(access: &Access) -> ReadGuard {
+pub(crate) fn read_guard(access: &Access) -> ReadGuard {
     if access.is_unlimited() {
         return ReadGuard::default();
     }

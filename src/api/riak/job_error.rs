@@ -19,7 +19,7 @@ const UNRENDERED: &str = "Error processing stream message: exit:";
 
 /// The error in a part of a job, in two forms.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Explanation {
+pub(crate) struct Explanation {
     /// As Erlang prints it, for Riak's protocol.
     pub printed: String,
     /// As plain text, for HTTP.
@@ -27,7 +27,7 @@ pub struct Explanation {
 }
 
 /// The text for an invalid or failed job in Riak's protocol.
-pub fn job(error: &JobError) -> String {
+pub(crate) fn job(error: &JobError) -> String {
     match error {
         JobError::UnknownContentType(content_type) => format!("{{unknown_content_type,{}}}", binary(content_type)),
         JobError::InvalidJson(ParseError::String { .. }) => "not_json".into(),
@@ -91,7 +91,7 @@ fn part(part: &Term) -> String {
 }
 
 /// The error in the inputs of a job.
-pub fn inputs(error: &InputsError) -> Explanation {
+pub(crate) fn inputs(error: &InputsError) -> Explanation {
     match error {
         InputsError::None => {
             let said = "No inputs were given.\n";
@@ -118,7 +118,7 @@ pub fn inputs(error: &InputsError) -> Explanation {
 }
 
 /// The error in the query of a job.
-pub fn query(error: &QueryError) -> Explanation {
+pub(crate) fn query(error: &QueryError) -> Explanation {
     match error {
         QueryError::NotAList(query) => {
             texts(&["The value of the \"query\" field was not a list:\n   ", &part(query), "\n"])
@@ -147,7 +147,7 @@ pub fn query(error: &QueryError) -> Explanation {
 }
 
 /// The reason why a phase cannot be run.
-pub fn phase_refusal(reason: &PhaseRefusal, caller: Caller) -> String {
+pub(crate) fn phase_refusal(reason: &PhaseRefusal, caller: Caller) -> String {
     let (what, arity) = match caller {
         Caller::Map => ("PhaseSpec", 3),
         Caller::Reduce => ("arg", 2),
@@ -174,7 +174,7 @@ pub fn phase_refusal(reason: &PhaseRefusal, caller: Caller) -> String {
 }
 
 /// The reason why the inputs of a job cannot be read.
-pub fn sending(error: &SendingError) -> String {
+pub(crate) fn sending(error: &SendingError) -> String {
     match error {
         SendingError::Filter(error) => format!("{{error,{}}}", filter(error)),
         SendingError::NoSuchType(_) => format!("{{error,{error}}}"),
@@ -199,7 +199,7 @@ fn filter(error: &FilterError) -> String {
 }
 
 /// The failure of a function, as a JSON object.
-pub fn failed(failure: &Failure) -> String {
+pub(crate) fn failed(failure: &Failure) -> String {
     let text = |term: &Term| Term::binary(shown(term).as_bytes());
     let mut members = vec![("phase", Term::Integer(failure.phase.into()))];
     match (&failure.fault, &failure.input) {

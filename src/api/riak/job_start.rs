@@ -42,7 +42,7 @@ pub(crate) async fn start_job(
         matches = Some(Box::new(keys));
         job.timeout = patience.saturating_sub(began.elapsed());
     }
-    Ok((mapreduce::start_with(engine.clone(), read_guard(access), job, matches, options)?, charge))
+    Ok((mapreduce::start(engine.clone(), read_guard(access), job, matches, options)?, charge))
 }
 
 async fn keys(search: &Search, input: &SearchInput) -> Result<Keys, SearchError> {

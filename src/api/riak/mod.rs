@@ -5,12 +5,12 @@
 #![deny(clippy::indexing_slicing)]
 
 pub(crate) mod content_message;
-pub mod continuation;
+pub(crate) mod continuation;
 pub(crate) mod datatype;
 mod index_failure;
 pub(crate) mod index_query;
 mod job_access;
-pub mod job_error;
+pub(crate) mod job_error;
 mod job_start;
 mod metadata_limit;
 mod options;
@@ -24,19 +24,20 @@ mod switch;
 mod update_error;
 mod value;
 
-pub use index_failure::index_failure;
+pub(crate) use index_failure::index_failure;
 pub(crate) use index_failure::{FAILURES_SHOWN_MAX, pattern_failure};
 pub(crate) use job_access::check_job_or_search;
-pub use job_access::{check_job, read_guard};
 pub(crate) use job_start::{NotStarted, start_job};
 pub(crate) use metadata_limit::metadata_limit;
 pub use options::ServiceOptions;
-pub use props::{PropsProblem, parse_props};
+pub use props::PropsProblem;
+pub(crate) use props::parse_props;
 pub(crate) use props::{known_change, property_json, props_reasons};
 pub(crate) use store_error::{riak_text, store_error, stream_error};
-pub use sum::Sum;
+pub(crate) use sum::Sum;
 pub(crate) use switch::Off;
-pub use switch::{IndexQueries, LIST_BUCKETS_TIMEOUT_DEFAULT, LIST_KEYS_TIMEOUT_DEFAULT, Listings, Switch};
+pub use switch::{IndexQueries, Listings};
+pub(crate) use switch::{LIST_BUCKETS_TIMEOUT_DEFAULT, LIST_KEYS_TIMEOUT_DEFAULT, Switch};
 pub(crate) use update_error::applied_but;
-pub use update_error::update_error;
-pub use value::{ReplyValue, type_number};
+pub(crate) use update_error::update_error;
+pub(crate) use value::{ReplyValue, type_number};

@@ -23,7 +23,7 @@ pub enum PropsProblem {
 }
 
 /// Returns the properties in their order, including repeated ones.
-pub fn parse_props(text: &str) -> Result<Vec<(String, Term)>, PropsProblem> {
+pub(crate) fn parse_props(text: &str) -> Result<Vec<(String, Term)>, PropsProblem> {
     let term = json::parse(text.as_bytes(), TERMS_MAX).map_err(|_| PropsProblem::InvalidJson)?;
     // Riak has the same text for JSON that is not an object.
     let given = Object::of(&term).ok_or(PropsProblem::InvalidJson)?;

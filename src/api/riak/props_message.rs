@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::api::pbc::message::generated::extended::RpbBucketProps;
+use crate::api::pbc::message::generated::RpbBucketProps;
 use crate::api::pbc::message::generated::rpb_bucket_props::RpbReplMode;
 use crate::api::pbc::message::generated::{RpbCommitHook, RpbModFun};
 use crate::domain::props::{

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 /// The timeout of a key listing that names none.
-pub const LIST_KEYS_TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
+pub(crate) const LIST_KEYS_TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
 /// The timeout of a bucket listing that names none.
-pub const LIST_BUCKETS_TIMEOUT_DEFAULT: Duration = Duration::from_secs(480);
+pub(crate) const LIST_BUCKETS_TIMEOUT_DEFAULT: Duration = Duration::from_secs(480);
 
 /// The listings that are allowed.
 #[derive(Clone, Copy, Debug)]
@@ -49,7 +49,7 @@ impl Off {
 /// An operation that the configuration can switch off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "each is the operation of its name")]
-pub enum Switch {
+pub(crate) enum Switch {
     ListBuckets,
     StreamListBuckets,
     StreamListKeys,
@@ -60,7 +60,7 @@ pub enum Switch {
 
 impl Switch {
     /// Riak's name for it.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::ListBuckets => "list_buckets",
             Self::StreamListBuckets => "stream_list_buckets",

@@ -5,7 +5,7 @@ use crate::domain::datatype::UpdateError;
 use crate::support::erlang::print::binary;
 
 /// The reason, printed as an Erlang term.
-pub fn update_error(error: &UpdateError) -> String {
+pub(crate) fn update_error(error: &UpdateError) -> String {
     match error {
         UpdateError::MemberNotPresent(member) => format!("{{precondition,{{not_present,{}}}}}", binary(member)),
         UpdateError::FieldNotPresent(field) => {

@@ -18,7 +18,7 @@ use crate::domain::key::ObjectName;
 use crate::engine::{Engine, EngineError, ObjectView};
 
 /// The number that stands for a data type in replies.
-pub fn type_number(data_type: DataType) -> i32 {
+pub(crate) fn type_number(data_type: DataType) -> i32 {
     let number = match data_type {
         DataType::Counter => TypeNumber::Counter,
         DataType::Set => TypeNumber::Set,
@@ -30,19 +30,19 @@ pub fn type_number(data_type: DataType) -> i32 {
 }
 
 /// Encodes a value while the engine reads it.
-pub struct ReplyValue {
+pub(crate) struct ReplyValue {
     data_type: DataType,
     encoder: ValueEncoder,
 }
 
 impl ReplyValue {
     /// Encodes a value for a reply of up to `size_bytes_max` bytes.
-    pub fn new(data_type: DataType, reply: ValueReply, size_bytes_max: usize) -> Self {
+    pub(crate) fn new(data_type: DataType, reply: ValueReply, size_bytes_max: usize) -> Self {
         Self { data_type, encoder: ValueEncoder::new(reply, size_bytes_max) }
     }
 
     /// Encodes a value for the reply to a plain request. Call [`finish_opaque`](Self::finish_opaque) at the end.
-    pub fn opaque(data_type: DataType, size_bytes_max: usize) -> Self {
+    pub(crate) fn opaque(data_type: DataType, size_bytes_max: usize) -> Self {
         Self::new(data_type, ValueReply::Fetch, size_bytes_max)
     }
 
@@ -62,13 +62,13 @@ impl ReplyValue {
     }
 
     /// Returns the encoded value.
-    pub fn finish(self) -> EncodedValue {
+    pub(crate) fn finish(self) -> EncodedValue {
         self.encoder.finish()
     }
 
     /// Returns the bytes that a plain get shows for a data type (`riak-behaviour.md#plain-requests`). Riak's clients do
     /// not interpret them. Here they are a `DtFetchResp` without a context, so that a client can decode them.
-    pub fn finish_opaque(self) -> Bytes {
+    pub(crate) fn finish_opaque(self) -> Bytes {
         let head = DtFetchResp { context: None, r#type: type_number(self.data_type), value: None };
         EncodedReply::fetch(&head, self.encoder.finish()).parts().concat().into()
     }

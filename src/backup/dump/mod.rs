@@ -23,5 +23,5 @@ pub(crate) use self::last_backup::{last_backup_seconds, note_backup};
 pub(crate) use self::reader::Reader;
 pub use self::reader::verify;
 pub(crate) use self::restore::{Target, check_empty, load, map_delta, note_copy};
-pub use self::summary::Summary;
+pub(crate) use self::summary::Summary;
 pub(crate) use self::writer::{Backup, Chunk, Progress};

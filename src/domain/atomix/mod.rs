@@ -10,10 +10,11 @@ mod standing;
 use bytes::Bytes;
 use thiserror::Error;
 
-pub use numbers::Numbers;
+pub(crate) use numbers::Numbers;
 pub(crate) use page::ChangePage;
-pub use page::{Change, KeyPage, KeyState, PageLimits};
-pub use partition::{Partition, Partitions, fnv1a_32};
+pub(crate) use page::{Change, KeyPage, KeyState, PageLimits};
+pub(crate) use partition::Partition;
+pub use partition::{Partitions, fnv1a_32};
 pub(crate) use partition_set::PartitionSet;
 pub(crate) use standing::{Refusal, Role, Standing, Verdict};
 

@@ -6,12 +6,12 @@
 pub(crate) mod condition;
 mod decimal;
 pub(crate) mod dotted;
-pub mod limits;
+pub(crate) mod limits;
 pub(crate) mod overwrite;
 pub(super) mod paths;
 mod puts;
-pub mod update;
-pub mod value;
+pub(crate) mod update;
+pub(crate) mod value;
 
 use bytes::Bytes;
 
@@ -19,9 +19,6 @@ use super::cell::{CellKey, Element, FieldKind, FieldName, Path};
 use super::selection::Selection;
 pub use update::UpdateError;
 pub use value::{FieldValue, Value};
-
-#[doc(hidden)]
-pub use super::old_names::datatype::*;
 
 /// The data type of a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -34,7 +34,7 @@ pub enum UpdateError {
 
 /// The parts of a request that decide its result, besides the operation and the cells.
 #[derive(Clone, Copy, Debug)]
-pub struct Request<'a> {
+pub(crate) struct Request<'a> {
     /// The request's dot.
     pub dot: Dot,
     /// The assignment time for registers. It is later than the dot's time if a stored assignment is later.
@@ -50,19 +50,9 @@ pub struct Request<'a> {
 /// If the caller gives the operation and the cells away, they are dropped before the delta is built. All three may be
 /// large.
 ///
-/// # Errors
-/// When the update is refused.
-pub fn resolve(
-    operation: impl Borrow<Operation>,
-    request: Request<'_>,
-    seen: impl Borrow<LiveCells>,
-) -> Result<Delta, UpdateError> {
-    resolve_with(operation, request, seen, false)
-}
-
-/// Does the same. With `ignores_absent`, it is no error to remove what is not there, and a removal does not create
-/// the fields that enclose it.
-pub(crate) fn resolve_with(
+/// With `ignores_absent`, it is no error to remove what is not there, and a removal does not create the fields that
+/// enclose it.
+pub(crate) fn resolve(
     operation: impl Borrow<Operation>,
     request: Request<'_>,
     seen: impl Borrow<LiveCells>,
@@ -287,7 +277,7 @@ mod tests {
         let after = |amount| {
             let dot = Dot { actor: ActorId(1), time: Time(3) };
             let request = Request { dot, assigned: dot.time, context: None, hll_precision: 14 };
-            resolve(Operation::Counter(amount), request, &seen)
+            resolve(Operation::Counter(amount), request, &seen, false)
         };
         assert_eq!(after(1), Err(UpdateError::CounterOverflow));
         assert!(after(0).is_ok() && after(-1).is_ok() && after(i64::MIN).is_ok());

@@ -54,7 +54,6 @@ pub trait ValueSink {
     ///
     /// # Errors
     /// When there is no room for it.
-    #[doc(hidden)]
     fn take_member(&mut self, member: &[u8]) -> Result<(), Full> {
         self.take(Part::Member(&Bytes::copy_from_slice(member)))
     }
@@ -63,19 +62,16 @@ pub trait ValueSink {
     ///
     /// # Errors
     /// When there is no room for it.
-    #[doc(hidden)]
     fn take_field_start(&mut self, name: &[u8], kind: FieldKind) -> Result<(), Full> {
         self.take(Part::FieldStart(&FieldName { name: Bytes::copy_from_slice(name), kind }))
     }
 
     /// How many more bytes it can take. `None` if it has no limit, or has taken a part that it cannot represent.
-    #[doc(hidden)]
     fn room_bytes(&self) -> Option<usize> {
         None
     }
 
     /// Discards all parts, and sets a new limit. A sink that reports its room must implement this.
-    #[doc(hidden)]
     fn restart(&mut self, _size_bytes_max: usize) {}
 }
 
@@ -419,7 +415,7 @@ fn write_fields(fields: &[(FieldName, FieldValue)], sink: &mut impl ValueSink) -
 }
 
 /// The value of an object's data type content.
-pub fn fold(data_type: DataType, cells: &LiveCells) -> Value {
+pub(crate) fn fold(data_type: DataType, cells: &LiveCells) -> Value {
     let mut builder = ValueBuilder::new(data_type);
     let mut folder = Folder::new(data_type, &mut builder);
     // The builder always has room.

@@ -16,7 +16,7 @@ use std::borrow::Cow;
 use regex::{Regex, RegexBuilder};
 
 use self::error::PATTERN_BYTES_MAX;
-pub use self::error::PatternError;
+pub(crate) use self::error::PatternError;
 
 /// The greatest memory of a compiled pattern, in bytes. Nested repeats can need far more memory than their text.
 const COMPILED_SIZE_BYTES_MAX: usize = 1024 * 1024;

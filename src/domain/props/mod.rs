@@ -19,14 +19,14 @@ use super::key::BucketName;
 use super::quorum::Quorum;
 use crate::support::erlang::json;
 
-pub use self::error::{PropertyError, PropsError, Reason};
+pub(crate) use self::error::{PropertyError, PropsError, Reason};
 pub(crate) use self::inheritance::Inherits;
-pub use self::property::{Hook, ModFun, Property, ReplicationMode, SyncOnWrite};
+pub use self::property::Property;
+pub(crate) use self::property::{Hook, ModFun, ReplicationMode, SyncOnWrite};
 pub use self::rules::PropsChange;
 
 /// The precision of HyperLogLogs in types that name none.
-#[doc(hidden)]
-pub const HLL_PRECISION_DEFAULT: u32 = 14;
+pub(crate) const HLL_PRECISION_DEFAULT: u32 = 14;
 
 /// The name of the property that lets objects expire. Programs build [`BucketProps`] with literals and match all variants of
 /// [`Property`], so it is kept among the others.

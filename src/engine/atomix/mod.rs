@@ -29,11 +29,11 @@ use crate::support::telemetry::measure::Measure;
 use crate::support::telemetry::{metrics, task, work};
 use crate::support::wall_clock;
 
-pub use self::error::MapError;
-pub use self::feed::StandbyMark;
+pub(crate) use self::error::MapError;
+pub(crate) use self::feed::StandbyMark;
 pub use self::options::MapOptions;
 pub(crate) use self::origin::Adopter;
-pub use self::partitions::{Applied, Entries};
+pub(crate) use self::partitions::{Applied, Entries};
 pub(crate) use self::replicated::Replicated;
 
 /// Runs the operations on the maps of one store. A clone is another handle to the same maps.

@@ -21,7 +21,7 @@ use crate::store::write_budget::WritePermit;
 use crate::support::receipt::{Receipt, StoreError};
 
 /// The entries in one request of a stream.
-pub type Entries = Vec<(MapKey, MapEntry)>;
+pub(crate) type Entries = Vec<(MapKey, MapEntry)>;
 
 /// The bytes of the keys and values of entries.
 pub(super) fn brought_bytes(entries: &Entries) -> usize {

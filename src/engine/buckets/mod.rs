@@ -30,7 +30,7 @@ use crate::support::sorting::DynSort;
 use crate::support::telemetry::task;
 
 pub(crate) use self::creation::DeclaredType;
-pub use self::records::BucketType;
+pub(crate) use self::records::BucketType;
 pub(crate) use self::records::{CatalogChange, SearchSettings, decode_bucket_record, is_initial_record, record_text};
 
 /// Why a bucket type cannot be created.

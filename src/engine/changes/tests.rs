@@ -1,13 +1,5 @@
 //! A change feed misses no write of any server, however slow it is, or however late it hears of the feed.
 
-// tests/core uses the rest of them.
-#[allow(dead_code, unused_imports, unreachable_pub)]
-#[path = "../../../tests/core/cassandra_sim/cluster/mod.rs"]
-mod cluster;
-#[allow(dead_code, unreachable_pub)]
-#[path = "../../../tests/core/cassandra_sim/data.rs"]
-mod data;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +7,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 
-use self::cluster::{Call, Cluster, Message, Network, ServerLink, TestClock};
 use super::{FeedError, Since};
 use crate::domain::datatype::Operation;
 use crate::domain::dot::{ActorId, Time};
@@ -26,6 +17,7 @@ use crate::engine::{Engine, EngineError, EngineOptions, ExpiryOptions, Update, W
 use crate::store::cassandra::database::{Consistency, Database, DatabaseError, Part, Query, Slice, Slot, Table};
 use crate::store::cassandra::{CassandraOptions, CassandraStore, Clock};
 use crate::support::receipt::{Receipt, StoreError};
+use crate::tests::cassandra_sim::cluster::{Call, Cluster, Message, Network, ServerLink, TestClock};
 
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
@@ -46,7 +38,7 @@ impl Front {
         let options = EngineOptions { create_default_types: true, ..EngineOptions::default() };
         let wall_clock = Arc::new(move || Duration::from_micros(clock.wall().0));
         let expiry = ExpiryOptions { wall_clock, ..ExpiryOptions::default() };
-        Self { cluster, link, engine: Engine::start_with(store, options, expiry).await.unwrap() }
+        Self { cluster, link, engine: Engine::start(store, EngineOptions { expiry, ..options }).await.unwrap() }
     }
 
     async fn two() -> [Self; 2] {
@@ -73,7 +65,7 @@ async fn write(front: &Front, key: impl ToString) -> Result<(), EngineError> {
     let update = Update { operation: Operation::Counter(1), context: None, options: WriteOptions::default() };
     // As a front end does before each request.
     front.engine.catch_up().await;
-    front.engine.update(&name, &front.engine.data_type_bucket(&name.bucket)?, update, None, &mut receipt).await?;
+    front.engine.plain_update(&name, &front.engine.data_type_bucket(&name.bucket)?, update, None, &mut receipt).await?;
     Ok(receipt.await?)
 }
 

@@ -25,10 +25,10 @@ pub(super) fn report(outcome: Result<(), impl Into<EngineError>>) {
     match outcome.map_err(Into::into) {
         Ok(()) => {}
         Err(EngineError::Store(error @ StoreError::Damaged { .. })) => {
-            tracing::warn!(target: "ombak::engine::expirer", %error, "some expired objects could not be removed");
+            tracing::warn!(%error, "some expired objects could not be removed");
         }
         Err(error) => {
-            tracing::debug!(target: "ombak::engine::expirer", %error, "the removal of expired objects has failed, and will be retried")
+            tracing::debug!(%error, "the removal of expired objects has failed, and will be retried")
         }
     }
 }

@@ -36,7 +36,6 @@ pub(super) enum Removal {
 
 /// How an engine lets objects expire. By default, only the properties of a bucket make them.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct ExpiryOptions {
     /// The age after which objects expire if their bucket lacks the property `expire_after_ms`. Zero means never.
     pub after_default: Duration,

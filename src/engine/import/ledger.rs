@@ -155,7 +155,7 @@ impl Inner {
         };
         // The future is large, and few requests need it.
         Box::pin(noted).await.map_err(|error| {
-            tracing::warn!(target: "ombak::engine::ledger", %error, "cannot access the import ledger");
+            tracing::warn!(%error, "cannot access the import ledger");
             // The client's write was made, so the error must not deny that.
             EngineError::Timeout
         })

@@ -232,10 +232,10 @@ mod tests {
                 let (content, indexes, options) = Default::default();
                 let condition = PutCondition::default();
                 let put = PutRequest { content, indexes, context: None, condition, options, return_view: false };
-                engine.put(&name, put, None, receipt).await.unwrap();
+                engine.plain_put(&name, put, None, receipt).await.unwrap();
             }
             let (read, write) = Default::default();
-            engine.delete(&name, DeleteRequest { context: None, rw: None, read, write }, receipt).await.unwrap();
+            engine.plain_delete(&name, DeleteRequest { context: None, rw: None, read, write }, receipt).await.unwrap();
             let demand = engine.inner.majority_in(&name.bucket);
             while !engine.inner.store.inspect(&name, demand, receipt).await.unwrap().values.cells.all().is_empty() {
                 tokio::task::yield_now().await;

@@ -221,7 +221,7 @@ mod tests {
             let wall_clock = Arc::new(move || Duration::from_secs(seconds.fetch_add(1, Ordering::Relaxed)));
             let expiry = ExpiryOptions { sweeps: false, wall_clock, ..ExpiryOptions::default() };
             let store = Arc::new(MemoryStore::new(ActorId(1)));
-            let engine = Engine::start_with(store, EngineOptions::default(), expiry).await.unwrap();
+            let engine = Engine::start(store, EngineOptions { expiry, ..EngineOptions::default() }).await.unwrap();
             let name = ObjectName { bucket: BucketName::new(None, "b".into()), key: "k".into() };
             let set_age_max = async |seconds: u32| {
                 let properties = vec![Property::Other(EXPIRE_AFTER_MS.into(), (1000 * seconds).to_string())];

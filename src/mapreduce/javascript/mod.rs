@@ -21,7 +21,7 @@ use crate::support::erlang::{self, Term, json};
 use crate::support::telemetry::task::spawn_blocking;
 
 pub(super) use self::object::{marker, marker_as_object, object};
-pub use self::worker::host_javascript_workers;
+pub(crate) use self::worker::host_javascript_workers;
 
 /// Limits on JavaScript functions.
 #[derive(Clone, Copy, Debug)]

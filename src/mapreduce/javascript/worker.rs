@@ -29,7 +29,7 @@ static IS_HOST: AtomicBool = AtomicBool::new(false);
 /// work, and returns the code with which `main` must end.
 ///
 /// Without this call, phases run on threads, where built-in functions can overrun the time limit.
-pub fn host_javascript_workers() -> Option<ExitCode> {
+pub(crate) fn host_javascript_workers() -> Option<ExitCode> {
     IS_HOST.store(true, Ordering::Relaxed);
     let is_worker = std::env::args_os().skip(1).eq([ARGUMENT]);
     is_worker.then(|| if serve().is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })

@@ -7,7 +7,7 @@ use super::database::DatabaseError;
 
 /// The attempts of one request. The simulator of the tests uses this too.
 #[derive(Debug, Default)]
-pub struct Attempts {
+pub(crate) struct Attempts {
     /// The number of those that were sent, and have no answer.
     open: usize,
     gravest: Option<DatabaseError>,
@@ -15,18 +15,18 @@ pub struct Attempts {
 
 impl Attempts {
     /// Notes that the request is sent to a node.
-    pub fn begin(&mut self) {
+    pub(crate) fn begin(&mut self) {
         self.open += 1;
     }
 
     /// Notes that an attempt has failed.
-    pub fn fail(&mut self, error: DatabaseError) {
+    pub(crate) fn fail(&mut self, error: DatabaseError) {
         self.open = self.open.saturating_sub(1);
         self.gravest = Some(error.after(self.gravest.take()));
     }
 
     /// The error of the whole request, if the driver has returned `last`.
-    pub fn error(&self, last: DatabaseError) -> DatabaseError {
+    pub(crate) fn error(&self, last: DatabaseError) -> DatabaseError {
         let open = (self.open > 0).then_some(DatabaseError::TimedOut { wanted: 1, had: 0 });
         last.after(self.gravest.clone()).after(open)
     }

@@ -50,7 +50,7 @@ impl Part {
 }
 
 /// The key of a row in its partition.
-pub type RowKey = Vec<Part>;
+pub(crate) type RowKey = Vec<Part>;
 
 /// A partition of a table.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -338,19 +338,16 @@ pub trait Database: Send + Sync + 'static {
     }
 
     /// The operations across datacenters, if several datacenters accept writes independently.
-    #[doc(hidden)]
     fn topology(&self) -> Option<&dyn Topology> {
         None
     }
 
     /// Like [`topology`](Self::topology), but also if each write waits for all datacenters.
-    #[doc(hidden)]
     fn writing_datacenters(&self) -> Option<&dyn Topology> {
         self.topology()
     }
 
     /// Whether servers write in another datacenter too, although the configuration allows only one.
-    #[doc(hidden)]
     fn has_datacenter_conflict(&self) -> bool {
         false
     }
@@ -368,13 +365,11 @@ pub trait Database: Send + Sync + 'static {
     fn claim<'a>(&'a self, claimed: &'a Bytes, holder: u128) -> Answer<'a, bool>;
 
     /// The same for at most `lifetime`, which is rounded up to seconds.
-    #[doc(hidden)]
     fn claim_for<'a>(&'a self, claimed: &'a Bytes, holder: u128, _lifetime: Duration) -> Answer<'a, bool> {
         self.claim(claimed, holder)
     }
 
     /// Whether an identifier appears to be claimed. This runs no transaction, so the answer may be out of date.
-    #[doc(hidden)]
     fn appears_claimed<'a>(&'a self, _claimed: &'a Bytes) -> Answer<'a, bool> {
         Box::pin(std::future::ready(Ok(false)))
     }
@@ -410,7 +405,6 @@ pub trait Database: Send + Sync + 'static {
 }
 
 /// A set of replicas that [`Consistency`] cannot express.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Replicas {
     /// A quorum in every datacenter.
@@ -422,7 +416,6 @@ pub enum Replicas {
 /// A database that acknowledges a write in one datacenter, and replicates it to the others asynchronously.
 ///
 /// This is public only so that the tests can simulate it.
-#[doc(hidden)]
 pub trait Topology: Send + Sync {
     /// The name of this server's datacenter.
     fn local(&self) -> &str;

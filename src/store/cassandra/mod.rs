@@ -28,8 +28,7 @@
 //! - `milestones`: reads of objects with very many deletions, or large cells
 //! - `check`, [`slots`]: commands for operators
 
-#[doc(hidden)]
-pub mod attempts;
+pub(crate) mod attempts;
 mod change_log;
 mod change_rows;
 mod check;
@@ -39,7 +38,7 @@ mod clock;
 mod clock_check;
 mod complete_writes;
 mod counters;
-pub mod database;
+pub(crate) mod database;
 mod datacenters;
 mod driver;
 mod entries;
@@ -69,15 +68,15 @@ mod replaced_chunks;
 mod requests;
 mod reusable_rows;
 mod rows;
-pub mod schema;
+pub(crate) mod schema;
 mod sections;
-pub mod session;
+pub(crate) mod session;
 mod session_topology;
 mod settings;
-pub mod setup;
-pub mod slots;
+pub(crate) mod setup;
+pub(crate) mod slots;
 mod snapshot;
-pub mod statements;
+pub(crate) mod statements;
 mod write_copies;
 mod write_order;
 mod writes;
@@ -128,9 +127,9 @@ use crate::support::telemetry::measure::{DurableCounts, Measure};
 use crate::support::telemetry::task;
 use crate::support::telemetry::work::in_remote_store;
 
-pub use self::check::Checked;
+pub(crate) use self::check::Checked;
 pub use self::clock::{Clock, SystemClock};
-pub use self::precautions::{Precaution, Precautions};
+pub(crate) use self::precautions::{Precaution, Precautions};
 pub(crate) use self::settings::Behaviour;
 
 /// How often a server tries to get a lease when it starts.
@@ -577,7 +576,6 @@ impl StoreBase for CassandraStore {
         })
     }
 
-    #[expect(private_interfaces, reason = "it is no part of the public interface")]
     fn abilities(&self) -> Abilities<'_> {
         Abilities {
             shared_records: Some(&*self.records),

@@ -19,7 +19,7 @@ pub enum Release {
 pub(super) const MISSING: &str = "it is missing";
 
 /// The version of the tables. A server works on no other.
-pub const SCHEMA_VERSION: u32 = 1;
+pub(crate) const SCHEMA_VERSION: u32 = 1;
 
 /// A keyspace with the tables, and the settings that its servers share.
 #[derive(Clone, Debug)]

@@ -41,7 +41,8 @@ use crate::domain::key::DEFAULT_TYPE;
 use crate::support::join::join_all;
 use crate::support::telemetry::task;
 
-pub use super::driver::connection::{ClusterOptions, Datacenters, SessionError, connect};
+pub(crate) use super::driver::connection::SessionError;
+pub use super::driver::connection::{ClusterOptions, Datacenters, connect};
 
 /// Gives a statement the options of a read or a write of rows. The driver's kinds of statements share no trait.
 macro_rules! set_options {

@@ -14,7 +14,7 @@ pub(crate) const PLACE_FOLLOWS: &str = " on ";
 
 /// A slot as people see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SlotState {
+pub(crate) struct SlotState {
     /// Its datacenter.
     pub datacenter: String,
     /// Its number there.
@@ -30,7 +30,7 @@ pub struct SlotState {
 
 /// What a slot is used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Usage {
+pub(crate) enum Usage {
     /// A server writes as its actor.
     Held,
     /// Any server may take it.
@@ -41,7 +41,7 @@ pub enum Usage {
 
 impl Usage {
     /// The word for it.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Held => "held",
             Self::Free => "free",
@@ -54,7 +54,7 @@ impl Usage {
 ///
 /// # Errors
 /// When the cluster does not answer.
-pub async fn slots(options: &ClusterOptions) -> Result<Vec<SlotState>, SetupError> {
+pub(crate) async fn slots(options: &ClusterOptions) -> Result<Vec<SlotState>, SetupError> {
     Ok(list(options).await?.0)
 }
 
@@ -102,7 +102,7 @@ fn short_name<'a>(server: &'a str, all: &[String]) -> &'a str {
 ///
 /// # Errors
 /// When the cluster does not answer.
-pub async fn retire(options: &ClusterOptions, number: u32) -> Result<bool, SetupError> {
+pub(crate) async fn retire(options: &ClusterOptions, number: u32) -> Result<bool, SetupError> {
     let session = setup::open(options).await?;
     let Some(slot) = session.slot(number).await? else { return Ok(false) };
     let (version, bound) = (next_version(&session, slot.version), Time(i64::MAX.cast_unsigned()));

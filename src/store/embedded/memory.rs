@@ -2,7 +2,7 @@
 
 /// The memory of each part of a store, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MemoryShares {
+pub(crate) struct MemoryShares {
     /// For rows that are not in the tables yet. If this is larger, merges write less. But a start may have to replay
     /// more.
     pub unflushed_bytes: u64,
@@ -27,10 +27,10 @@ const CACHE_BYTES_PER_READER: u64 = 32 * 1024 * 1024;
 
 impl MemoryShares {
     /// The least memory that a store can work with, in bytes.
-    pub const MEMORY_BYTES_MIN: u64 = 32 * 1024 * 1024;
+    pub(crate) const MEMORY_BYTES_MIN: u64 = 32 * 1024 * 1024;
 
     /// Divides `memory_bytes_max`. The cache gets `cache_bytes`, or the rest.
-    pub fn of(memory_bytes_max: u64, cache_bytes: Option<u64>) -> Self {
+    pub(crate) fn of(memory_bytes_max: u64, cache_bytes: Option<u64>) -> Self {
         let unflushed_bytes = (memory_bytes_max / 8 * 3).min(UNFLUSHED_BYTES_MAX);
         let rest_bytes = (memory_bytes_max / 8).min(REST_BYTES_MAX);
         let recent_bytes = (memory_bytes_max - unflushed_bytes - rest_bytes) / 3;
@@ -45,7 +45,7 @@ impl MemoryShares {
     }
 
     /// The sum of all shares.
-    pub fn all_bytes(&self) -> u64 {
+    pub(crate) fn all_bytes(&self) -> u64 {
         self.unflushed_bytes + self.recent_bytes + self.cache_bytes + self.rest_bytes
     }
 }

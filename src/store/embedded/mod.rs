@@ -73,12 +73,12 @@ pub(crate) use self::backlog::{Backlog, BacklogFile, Commit};
 pub use self::directory::OpenError;
 pub(crate) use self::disk_space::without_space_needed;
 pub use self::idleness::Idleness;
-pub use self::log::LogError;
+#[cfg(test)]
+pub(crate) use self::log::LogError;
 pub use self::log::disk::{Disk, SystemDisk};
 pub(crate) use self::log_entry::LogEntry;
-pub use self::memory::MemoryShares;
+pub(crate) use self::memory::MemoryShares;
 pub(crate) use self::open_files::open_files_max;
 pub use self::options::{Durability, EmbeddedOptions, RowLimits};
 pub use self::store::EmbeddedStore;
 pub use self::tree::counts::RowCounts;
-pub use self::tree::tables::TableCounts;

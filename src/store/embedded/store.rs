@@ -467,7 +467,6 @@ impl StoreBase for EmbeddedStore {
         })
     }
 
-    #[expect(private_interfaces, reason = "it is no part of the public interface")]
     fn abilities(&self) -> Abilities<'_> {
         Abilities {
             ages: Some(self),

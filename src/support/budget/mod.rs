@@ -18,7 +18,7 @@ pub(crate) const SMALL_BYTES_MAX: usize = 64 * 1024;
 
 /// The budget of a server. Clones share it.
 #[derive(Clone, Debug)]
-pub(crate) struct MemoryBudget {
+pub struct MemoryBudget {
     /// For frames and bodies, until their requests are carried out.
     pub(crate) requests: Pool,
     /// For what is read for a client, an export or a backup, until it is sent.

@@ -101,7 +101,7 @@ pub fn decode(bytes: &Bytes, limits: TermLimits) -> Result<Term, DecodeError> {
 
 /// The beginning of a term, without the terms inside it. At this level, integers can have any size.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Token {
+pub(crate) enum Token {
     /// An integer.
     Integer(i128),
     /// An integer of any size: its sign, and its bytes with the least significant first.
@@ -129,7 +129,7 @@ pub enum Token {
 
 /// Decodes external terms token by token. It allocates no memory for declared lengths.
 #[derive(Debug)]
-pub struct Reader<'a> {
+pub(crate) struct Reader<'a> {
     bytes: &'a Bytes,
     offset: usize,
 }
@@ -139,7 +139,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// [`DecodeError::NotATerm`].
-    pub fn new(bytes: &'a Bytes) -> Result<Self, DecodeError> {
+    pub(crate) fn new(bytes: &'a Bytes) -> Result<Self, DecodeError> {
         if bytes.first() == Some(&VERSION) { Ok(Self { bytes, offset: 1 }) } else { Err(DecodeError::NotATerm) }
     }
 
@@ -147,7 +147,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// When the token is truncated, malformed or unsupported.
-    pub fn token(&mut self) -> Result<Token, DecodeError> {
+    pub(crate) fn token(&mut self) -> Result<Token, DecodeError> {
         let offset = self.offset;
         let tag = self.byte()?;
         Ok(match tag {
@@ -364,7 +364,7 @@ pub fn encode_list(terms: &[Term]) -> Result<Vec<u8>, EncodeError> {
 ///
 /// # Errors
 /// [`EncodeError::TooLong`].
-pub fn encode_tokens(tokens: &[Token]) -> Result<Vec<u8>, EncodeError> {
+pub(crate) fn encode_tokens(tokens: &[Token]) -> Result<Vec<u8>, EncodeError> {
     let mut out = vec![VERSION];
     tokens.iter().try_for_each(|token| write_token(token, &mut out))?;
     Ok(out)

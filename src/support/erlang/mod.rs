@@ -4,9 +4,9 @@
 //! Must not know: the meaning of a term in a request.
 #![deny(clippy::indexing_slicing)]
 
-pub mod external;
-pub mod json;
-pub mod print;
+pub(crate) mod external;
+pub(crate) mod json;
+pub(crate) mod print;
 
 use std::cmp::Ordering;
 
@@ -189,7 +189,7 @@ impl PartialEq for Term {
 
 /// Finds a value in a property list of Erlang. The first property with the name counts. An atom alone is a property
 /// with the value `true`.
-pub fn property<'a>(properties: &'a [Term], name: &str) -> Option<&'a Term> {
+pub(crate) fn property<'a>(properties: &'a [Term], name: &str) -> Option<&'a Term> {
     static TRUE: Term = Term::atom("true");
     properties.iter().find_map(|property| match property {
         Term::Tuple(parts) => match &parts[..] {

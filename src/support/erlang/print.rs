@@ -19,8 +19,7 @@ pub(crate) fn text(bytes: &[u8]) -> String {
 }
 
 /// Prints a binary. A long one is cut off.
-#[doc(hidden)]
-pub fn binary(bytes: &[u8]) -> String {
+pub(crate) fn binary(bytes: &[u8]) -> String {
     quote(bytes, whole_binary)
 }
 
@@ -94,8 +93,7 @@ fn head(bytes: &[u8], length_max: usize) -> &[u8] {
 }
 
 /// Prints a float. It always has a fraction, and an exponent if that makes it shorter.
-#[doc(hidden)]
-pub fn float(float: f64) -> String {
+pub(crate) fn float(float: f64) -> String {
     let whole = |digits: &str| if digits.contains('.') { "" } else { ".0" };
     let plain = format!("{float}");
     let plain = format!("{plain}{}", whole(&plain));
@@ -155,8 +153,7 @@ const WORDS: [&str; 27] = [
 ];
 
 /// Prints an atom. It is quoted if Erlang needs the quotes to read it.
-#[doc(hidden)]
-pub fn atom(name: &[u8]) -> String {
+pub(crate) fn atom(name: &[u8]) -> String {
     let text = text(name);
     let is_bare = text.starts_with(|first: char| first.is_ascii_lowercase())
         && !WORDS.contains(&&text[..])

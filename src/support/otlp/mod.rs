@@ -25,7 +25,7 @@ use self::layer::SpanLayer;
 use crate::support::telemetry::work::REQUEST;
 use crate::support::tls::{TlsClient, TlsClientFiles, TlsError};
 
-pub use self::sending::Sending;
+pub(crate) use self::sending::Sending;
 
 /// A connection to the collector is given up after this time.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -34,7 +34,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The collector, and the share of requests that it gets spans of.
 #[derive(Clone, Debug)]
-pub struct OtlpOptions {
+pub(crate) struct OtlpOptions {
     /// The collector's URL, with `http` or `https`.
     pub endpoint: String,
     /// The file with the authorities that may have signed the collector's certificate. `None` means those that the
@@ -48,7 +48,7 @@ pub struct OtlpOptions {
 
 /// Why no spans can be sent.
 #[derive(Debug, Error)]
-pub enum OtlpError {
+pub(crate) enum OtlpError {
     /// The endpoint is no URL.
     #[error("otlp_endpoint `{endpoint}` cannot be used: {cause}")]
     Endpoint {
@@ -70,7 +70,7 @@ pub enum OtlpError {
 ///
 /// # Errors
 /// When the endpoint is no URL, or the authorities cannot be read.
-pub fn start<S>(options: OtlpOptions) -> Result<(impl Layer<S>, Sending), OtlpError>
+pub(crate) fn start<S>(options: OtlpOptions) -> Result<(impl Layer<S>, Sending), OtlpError>
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
 {

@@ -41,14 +41,14 @@ impl Spans {
 
 /// The task that sends spans.
 #[derive(Debug)]
-pub struct Sending {
+pub(crate) struct Sending {
     ending: CancellationToken,
     task: JoinHandle<()>,
 }
 
 impl Sending {
     /// Sends the spans that have ended so far, and then no more. This takes two seconds at most.
-    pub async fn end(self) {
+    pub(crate) async fn end(self) {
         self.ending.cancel();
         // The spans that are left after that are lost.
         let _ = timeout(END_TIMEOUT, self.task).await;
@@ -114,8 +114,8 @@ impl Losses {
         if dropped > 0 {
             let error = self.error.take();
             tracing::warn!(
-                target: "ombak::otlp::sending",
-                dropped, error,
+                dropped,
+                error,
                 "some trace spans were dropped because the OpenTelemetry collector did not accept them"
             );
             self.told_at = Some(Instant::now());

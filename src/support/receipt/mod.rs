@@ -16,7 +16,8 @@ use self::watermark::{LogPosition, Watermarks};
 use crate::support::budget::Allowance;
 
 pub(crate) use self::cause::{Cause, DeadlineMistake, ErrorClass, QuorumName, RefusedFor};
-pub use self::error::{FailureKind, StoreError};
+pub(crate) use self::error::FailureKind;
+pub use self::error::StoreError;
 
 /// A future that resolves when the outcome of a request is durable. Before that, nobody may learn the outcome. This
 /// includes values, "not found" and errors.

@@ -10,7 +10,7 @@ use super::StoreError;
 
 /// The position of a write in a log. The default is before the first write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LogPosition(pub u64);
+pub(crate) struct LogPosition(pub u64);
 
 /// The marks of a log.
 #[derive(Debug, Default)]

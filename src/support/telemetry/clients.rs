@@ -19,7 +19,7 @@ static NEXT_ID: AtomicU64 = AtomicU64::new(0);
 #[derive(Debug)]
 pub(crate) struct Client {
     id: u64,
-    pub(super) door: &'static str,
+    pub(super) protocol: &'static str,
     pub(super) peer: Option<SocketAddr>,
     connected: Instant,
     /// The [`Stamp`]s of a pipeline: the request being executed, and the oldest one that waits for durability.
@@ -78,10 +78,10 @@ impl Stamp {
 }
 
 impl Client {
-    pub(crate) fn connect(door: &'static str, peer: Option<SocketAddr>) -> Arc<Self> {
+    pub(crate) fn connect(protocol: &'static str, peer: Option<SocketAddr>) -> Arc<Self> {
         let client = Arc::new(Self {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
-            door,
+            protocol,
             peer,
             connected: Instant::now(),
             executing: AtomicU64::new(0),
@@ -138,7 +138,7 @@ impl Client {
     #[inline]
     pub(crate) fn count_request(&self) {
         if busiest::is_on() {
-            busiest::count_client(self.door, self.peer, self.user().as_deref());
+            busiest::count_client(self.protocol, self.peer, self.user().as_deref());
         }
     }
 
@@ -188,7 +188,11 @@ impl Running {
     pub(crate) fn count(&self) {
         if busiest::is_on() {
             let user = self.client.state().request(self.id).and_then(|request| request.user.clone());
-            busiest::count_client(self.client.door, self.client.peer, user.or_else(|| self.client.user()).as_deref());
+            busiest::count_client(
+                self.client.protocol,
+                self.client.peer,
+                user.or_else(|| self.client.user()).as_deref(),
+            );
         }
     }
 

@@ -102,11 +102,7 @@ fn write_queued(lines: &Receiver<Line>) {
             let lines = DROPPED_LINES.load(SeqCst) - reported;
             reported += lines;
             if lines > 0 {
-                tracing::warn!(
-                    target: "ombak::telemetry::log_queue",
-                    lines,
-                    "log lines were dropped because the output was blocked"
-                );
+                tracing::warn!(lines, "log lines were dropped because the output was blocked");
             }
         }
         IS_BLOCKED.store(false, SeqCst);

@@ -32,7 +32,8 @@ pub(crate) struct RequestFilter {
 pub(crate) struct RequestLine {
     /// When its answer could leave, in RFC 3339.
     pub(crate) time: String,
-    pub(crate) door: String,
+    #[serde(rename = "door")]
+    pub(crate) protocol: String,
     pub(crate) client: String,
     pub(crate) user: Option<String>,
     pub(crate) request: String,

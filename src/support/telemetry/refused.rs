@@ -11,15 +11,11 @@ use super::rate_limit::RateLimit;
 const NAME_BYTES_MAX: usize = 100;
 
 /// Logs a client that did not get as far as a login.
-pub(crate) fn connection(door: &'static str, peer: Option<SocketAddr>, reason: &dyn Display) {
+pub(crate) fn connection(protocol: &'static str, peer: Option<SocketAddr>, reason: &dyn Display) {
     static LIMIT: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);
     let (Some(peer), reason) = (peer, reason.to_string()) else { return };
     if let Some(suppressed) = LIMIT.admit(peer.ip(), &reason, Instant::now()) {
-        tracing::info!(
-            target: "ombak::telemetry::refused",
-            door, peer = peer.to_string(), reason, suppressed,
-            "a client was refused"
-        );
+        tracing::info!(door = protocol, peer = peer.to_string(), reason, suppressed, "a client was refused");
     }
 }
 
@@ -27,11 +23,7 @@ pub(crate) fn connection(door: &'static str, peer: Option<SocketAddr>, reason: &
 pub(crate) fn frame(peer: Option<SocketAddr>, reason: &str) {
     static LIMIT: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);
     if let Some((peer, suppressed)) = peer.and_then(|peer| Some((peer, LIMIT.admit(peer.ip(), "", Instant::now())?))) {
-        tracing::info!(
-            target: "ombak::telemetry::refused",
-            peer = peer.to_string(), reason, suppressed,
-            "a frame makes no sense"
-        );
+        tracing::info!(peer = peer.to_string(), reason, suppressed, "a frame makes no sense");
     }
 }
 
@@ -39,7 +31,7 @@ pub(crate) fn frame(peer: Option<SocketAddr>, reason: &str) {
 pub(crate) fn map_op(peer: Option<SocketAddr>, reason: &dyn Display) {
     static LIMIT: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);
     if let Some((peer, suppressed)) = peer.and_then(|peer| Some((peer, LIMIT.admit(peer.ip(), "", Instant::now())?))) {
-        tracing::warn!(target: "ombak::telemetry::refused", peer = peer.to_string(), suppressed, "{reason}");
+        tracing::warn!(peer = peer.to_string(), suppressed, "{reason}");
     }
 }
 
@@ -48,9 +40,7 @@ pub(crate) fn login(address: IpAddr, user: &str, reason: &dyn Display) {
     static LIMIT: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);
     let user = shortened(user);
     if let Some(suppressed) = LIMIT.admit(address, user, Instant::now()) {
-        tracing::info!(
-            target: "ombak::telemetry::refused",
-            %address, user, reason = reason.to_string(), suppressed,
+        tracing::info!(%address, user, reason = reason.to_string(), suppressed,
             "a login failed"
         );
     }
@@ -61,9 +51,7 @@ pub(crate) fn throttled(address: IpAddr, user: &str) {
     static LIMIT: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);
     let user = shortened(user);
     if let Some(suppressed) = LIMIT.admit(address, user, Instant::now()) {
-        tracing::warn!(
-            target: "ombak::telemetry::refused",
-            %address, user, suppressed,
+        tracing::warn!(%address, user, suppressed,
             "logins are delayed because failed attempts exceeded auth_failures_per_minute_max"
         );
     }

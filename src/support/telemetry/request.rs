@@ -15,11 +15,11 @@ const ERROR: &str = "error";
 
 /// The description of a request in the log and in its span.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RequestInfo {
+pub(crate) struct RequestInfo {
     /// The name of the request, such as `RpbGetReq`.
     pub request: Cow<'static, str>,
     /// The front end that has received it.
-    pub door: &'static str,
+    pub protocol: &'static str,
     /// The client.
     pub peer: String,
     /// The user, if the client has logged in.
@@ -34,7 +34,7 @@ pub struct RequestInfo {
 
 /// The headers with the trace of a client. W3C Trace Context defines them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TraceContext {
+pub(crate) struct TraceContext {
     /// The header `traceparent`.
     pub parent: Option<String>,
     /// The header `tracestate`.
@@ -102,12 +102,12 @@ impl RequestTrace {
     /// Begins the trace of a request with `size_in` bytes.
     pub(crate) fn begin(log: RequestLog, size_in: usize, info: impl FnOnce() -> RequestInfo) -> Self {
         let span = is_listened_to().then(|| {
-            let RequestInfo { request, door, peer, bucket_type, bucket, trace, .. } = info();
+            let RequestInfo { request, protocol, peer, bucket_type, bucket, trace, .. } = info();
             Box::new(tracing::debug_span!(
                 target: REQUEST,
                 "request",
                 request = &*request,
-                door,
+                door = protocol,
                 peer,
                 bucket_type,
                 bucket,
@@ -151,14 +151,13 @@ impl RequestTrace {
         let Self { log, began, span } = self;
         let took = at.saturating_duration_since(began);
         if log.slow.is_some_and(|slow| took >= slow) {
-            let RequestInfo { request, door, peer, bucket_type, bucket, trace, .. } = info();
+            let RequestInfo { request, protocol, peer, bucket_type, bucket, trace, .. } = info();
             let Work { rows_read, rows_written, .. } = work;
             let took_ms = millis(took);
-            traffic::note_slow(door);
+            traffic::note_slow(protocol);
             tracing::info!(
-                target: "ombak::telemetry::request",
                 request = &*request,
-                door,
+                door = protocol,
                 peer,
                 bucket_type,
                 bucket,
@@ -248,13 +247,13 @@ impl Drop for Answered {
             span.record("durable_us", durable_us);
         }
         let Some(Line { info, began, size_out, is_logged, reason, sighting }) = self.line.take() else { return };
-        let (RequestInfo { request, door, peer, bucket_type, bucket, trace, user }, took_us) =
+        let (RequestInfo { request, protocol, peer, bucket_type, bucket, trace, user }, took_us) =
             (info, micros(began.elapsed()));
         if is_logged {
             tracing::info!(
                 target: "ombak::access",
                 request = &*request,
-                door,
+                door = protocol,
                 peer,
                 bucket_type,
                 bucket,
@@ -270,7 +269,7 @@ impl Drop for Answered {
         }
         sighting.unwrap_or_default().publish(outcome == ERROR, |line| RequestLine {
             time: humantime::format_rfc3339_micros(SystemTime::now()).to_string(),
-            door: door.to_owned(),
+            protocol: protocol.to_owned(),
             client: peer,
             user,
             request: monitor::cut(request.as_bytes(), NAME_BYTES_MAX),

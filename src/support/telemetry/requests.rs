@@ -53,13 +53,13 @@ pub(crate) struct RequestKind(pub(super) u16);
 
 impl RequestKind {
     /// The kind with this front end and name. Front ends should call this once for each kind.
-    pub(crate) fn new(door: &'static str, name: impl Into<String>) -> Self {
+    pub(crate) fn new(protocol: &'static str, name: impl Into<String>) -> Self {
         let (mut names, name) = (NAMES.lock().unwrap_or_else(PoisonError::into_inner), name.into());
-        let known = names.iter().position(|known| known.0 == door && known.1 == name);
+        let known = names.iter().position(|known| known.0 == protocol && known.1 == name);
         let number = known.unwrap_or_else(|| {
             // If there were more names, they would share the last kind.
             if names.len() < KINDS_MAX {
-                names.push((door, name));
+                names.push((protocol, name));
             }
             names.len() - 1
         });
@@ -80,9 +80,9 @@ pub(crate) struct RequestKinds {
 
 impl RequestKinds {
     /// The kinds with these names.
-    pub(crate) fn new(door: &'static str, names: impl IntoIterator<Item = &'static str>) -> Self {
-        let kinds = names.into_iter().map(|name| (name, RequestKind::new(door, name))).collect();
-        Self { kinds, other: RequestKind::new(door, "unknown") }
+    pub(crate) fn new(protocol: &'static str, names: impl IntoIterator<Item = &'static str>) -> Self {
+        let kinds = names.into_iter().map(|name| (name, RequestKind::new(protocol, name))).collect();
+        Self { kinds, other: RequestKind::new(protocol, "unknown") }
     }
 
     /// The kind with this name. All unknown names share one kind.
@@ -153,18 +153,19 @@ impl Drop for Answered {
 #[derive(Debug, Default)]
 pub(crate) struct Totals {
     /// The number of all requests to each front end, and that of those with an error.
-    pub(crate) doors: BTreeMap<&'static str, (u64, u64)>,
+    pub(crate) protocols: BTreeMap<&'static str, (u64, u64)>,
     pub(crate) times: Distribution,
 }
 
 /// Adds up the requests to some front ends, except those of some kinds.
 pub(crate) fn totals(counted: &[&str], except: &[RequestKind]) -> Totals {
-    let doors: Vec<_> = NAMES.lock().unwrap_or_else(PoisonError::into_inner).iter().map(|(door, _)| *door).collect();
+    let protocols: Vec<_> =
+        NAMES.lock().unwrap_or_else(PoisonError::into_inner).iter().map(|(protocol, _)| *protocol).collect();
     let mut totals = Totals::default();
     let is_counted =
-        |(kind, door): &(usize, &str)| counted.contains(door) && !except.contains(&RequestKind(*kind as u16));
-    for (kind, door) in doors.into_iter().enumerate().filter(is_counted) {
-        let (all, errors) = totals.doors.entry(door).or_default();
+        |(kind, protocol): &(usize, &str)| counted.contains(protocol) && !except.contains(&RequestKind(*kind as u16));
+    for (kind, protocol) in protocols.into_iter().enumerate().filter(is_counted) {
+        let (all, errors) = totals.protocols.entry(protocol).or_default();
         for outcome in Outcome::ALL {
             let times = TIMES.read(kind * Outcome::ALL.len() + outcome as usize);
             *all += times.count();
@@ -179,11 +180,11 @@ pub(crate) fn totals(counted: &[&str], except: &[RequestKind]) -> Totals {
 pub(super) fn measures() -> Vec<Measure> {
     let names = NAMES.lock().unwrap_or_else(PoisonError::into_inner).clone();
     let mut measures = vec![Measure::new(&metrics::DURABILITY_WAIT, DURABILITY_WAITS.read(0))];
-    for (kind, (door, name)) in names.into_iter().enumerate() {
+    for (kind, (protocol, name)) in names.into_iter().enumerate() {
         for outcome in Outcome::ALL {
             let times = TIMES.read(kind * Outcome::ALL.len() + outcome as usize);
             if times.count() > 0 {
-                let labels = vec![door.into(), name.clone().into(), outcome.name().into()];
+                let labels = vec![protocol.into(), name.clone().into(), outcome.name().into()];
                 measures.push(Measure { metric: &metrics::REQUEST_DURATION, labels, value: times.into() });
             }
         }
@@ -199,9 +200,9 @@ mod tests {
     use crate::support::telemetry::measure::Value;
 
     #[test]
-    fn requests_are_counted_by_door_name_and_outcome() {
-        let kinds = RequestKinds::new("a door", ["first", "second"]);
-        assert_eq!(kinds.named("first"), RequestKind::new("a door", "first"));
+    fn requests_are_counted_by_protocol_name_and_outcome() {
+        let kinds = RequestKinds::new("a protocol", ["first", "second"]);
+        assert_eq!(kinds.named("first"), RequestKind::new("a protocol", "first"));
         assert_eq!(kinds.named("what a client sends"), kinds.named("what another one sends"));
         let began = Instant::now().checked_sub(Duration::from_secs(2)).unwrap();
         let meter = Meter::begin(kinds.named("second"), began);
@@ -209,9 +210,13 @@ mod tests {
         answered.wait();
         drop(answered);
         let measured = measures();
-        let of_door: Vec<_> =
-            measured.iter().filter(|measure| measure.labels.first().is_some_and(|door| door == "a door")).collect();
-        let [Measure { labels, value: Value::Distribution(times), .. }] = of_door[..] else { panic!("{of_door:?}") };
+        let of_protocol: Vec<_> = measured
+            .iter()
+            .filter(|measure| measure.labels.first().is_some_and(|protocol| protocol == "a protocol"))
+            .collect();
+        let [Measure { labels, value: Value::Distribution(times), .. }] = of_protocol[..] else {
+            panic!("{of_protocol:?}")
+        };
         assert_eq!(labels[1..], ["second", "error"]);
         assert!(times.count() == 1 && times.seconds() >= 2.0);
         assert!(matches!(&measured[0].value, Value::Distribution(waits) if waits.count() >= 1));

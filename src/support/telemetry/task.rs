@@ -283,7 +283,7 @@ async fn watched(what: &'static str, work: BoxFuture<'static, AnyOutput>) -> Any
 /// Logs a panic and counts it.
 pub(crate) fn note(what: &str, panic: &(dyn Any + Send)) {
     PANICS.fetch_add(1, Ordering::Relaxed);
-    tracing::error!(target: "ombak::telemetry::task", reason = message(panic), "{what} panicked");
+    tracing::error!(reason = message(panic), "{what} panicked");
 }
 
 /// The text of a panic.

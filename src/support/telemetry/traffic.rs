@@ -5,52 +5,52 @@ use super::measure::Measure;
 use super::metrics;
 
 /// The names of the front ends.
-pub(crate) const DOORS: [&str; 4] = ["pbc", "http", "grpc", "control"];
+pub(crate) const PROTOCOLS: [&str; 4] = ["pbc", "http", "grpc", "control"];
 /// The number of front ends for clients. They are the first ones.
-const CLIENT_DOORS: usize = 3;
+const CLIENT_PROTOCOLS: usize = 3;
 /// The index of the front end for Riak's protocol.
 pub(crate) const PBC: usize = 0;
 
-static CONNECTIONS: Running<{ DOORS.len() }> = Running::new();
-static RECEIVED: Counter<{ DOORS.len() }> = Counter::new();
-static SENT: Counter<{ DOORS.len() }> = Counter::new();
-static SLOW: Counter<{ DOORS.len() }> = Counter::new();
+static CONNECTIONS: Running<{ PROTOCOLS.len() }> = Running::new();
+static RECEIVED: Counter<{ PROTOCOLS.len() }> = Counter::new();
+static SENT: Counter<{ PROTOCOLS.len() }> = Counter::new();
+static SLOW: Counter<{ PROTOCOLS.len() }> = Counter::new();
 /// The first count is for success, the second for failure.
 static HANDSHAKES: Counter<2> = Counter::new();
 static LOGINS: Counter<2> = Counter::new();
 
 /// An open connection. It is closed when this is dropped.
-pub(crate) type OpenConnection = Run<{ DOORS.len() }>;
+pub(crate) type OpenConnection = Run<{ PROTOCOLS.len() }>;
 
 /// Counts a new connection.
-pub(crate) fn open(door: usize) -> OpenConnection {
-    CONNECTIONS.begin(door)
+pub(crate) fn open(protocol: usize) -> OpenConnection {
+    CONNECTIONS.begin(protocol)
 }
 
 /// The number of open connections.
-pub(crate) fn are_open(door: usize) -> u64 {
-    CONNECTIONS.now(door)
+pub(crate) fn are_open(protocol: usize) -> u64 {
+    CONNECTIONS.now(protocol)
 }
 
 /// The number of accepted connections since the start.
-pub(crate) fn accepted(door: usize) -> u64 {
-    CONNECTIONS.begun(door)
+pub(crate) fn accepted(protocol: usize) -> u64 {
+    CONNECTIONS.begun(protocol)
 }
 
 /// Counts bytes from clients.
-pub(crate) fn note_received(door: usize, bytes: usize) {
-    RECEIVED.add(door, bytes as u64);
+pub(crate) fn note_received(protocol: usize, bytes: usize) {
+    RECEIVED.add(protocol, bytes as u64);
 }
 
 /// Counts bytes to clients.
-pub(crate) fn note_sent(door: usize, bytes: usize) {
-    SENT.add(door, bytes as u64);
+pub(crate) fn note_sent(protocol: usize, bytes: usize) {
+    SENT.add(protocol, bytes as u64);
 }
 
 /// Counts a slow request.
-pub(super) fn note_slow(door: &str) {
-    if let Some(door) = DOORS.iter().position(|name| *name == door) {
-        SLOW.add(door, 1);
+pub(super) fn note_slow(protocol: &str) {
+    if let Some(protocol) = PROTOCOLS.iter().position(|name| *name == protocol) {
+        SLOW.add(protocol, 1);
     }
 }
 
@@ -92,19 +92,19 @@ pub(super) fn measures() -> impl Iterator<Item = Measure> {
             Measure::labelled(&metrics::LOGINS, outcome, LOGINS.read(number)),
         ]
     });
-    let by_door = DOORS.into_iter().enumerate().flat_map(|(number, door)| {
+    let by_protocol = PROTOCOLS.into_iter().enumerate().flat_map(|(number, protocol)| {
         [
-            Measure::labelled(&metrics::CONNECTIONS, door, CONNECTIONS.now(number)),
-            Measure::labelled(&metrics::CONNECTIONS_ACCEPTED, door, CONNECTIONS.begun(number)),
+            Measure::labelled(&metrics::CONNECTIONS, protocol, CONNECTIONS.now(number)),
+            Measure::labelled(&metrics::CONNECTIONS_ACCEPTED, protocol, CONNECTIONS.begun(number)),
         ]
     });
     // The control socket only serves commands. Their bytes and durations are of no interest.
-    let of_clients = DOORS.into_iter().take(CLIENT_DOORS).enumerate().flat_map(|(number, door)| {
+    let of_clients = PROTOCOLS.into_iter().take(CLIENT_PROTOCOLS).enumerate().flat_map(|(number, protocol)| {
         [
-            Measure::labelled(&metrics::RECEIVED_BYTES, door, RECEIVED.read(number)),
-            Measure::labelled(&metrics::SENT_BYTES, door, SENT.read(number)),
-            Measure::labelled(&metrics::SLOW_REQUESTS, door, SLOW.read(number)),
+            Measure::labelled(&metrics::RECEIVED_BYTES, protocol, RECEIVED.read(number)),
+            Measure::labelled(&metrics::SENT_BYTES, protocol, SENT.read(number)),
+            Measure::labelled(&metrics::SLOW_REQUESTS, protocol, SLOW.read(number)),
         ]
     });
-    by_outcome.chain(by_door).chain(of_clients)
+    by_outcome.chain(by_protocol).chain(of_clients)
 }

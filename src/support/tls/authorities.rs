@@ -48,7 +48,6 @@ pub(super) fn trust_clients(
         } else {
             let authority = without_issuer[0].subject_name();
             tracing::warn!(
-                target: "ombak::tls::authorities",
                 ?authority,
                 "client certificates from this CA are refused because the CA's root certificate is missing from \
                  tls_ca_file. The root certificate is required when tls_crl_files is set"

@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::either::Either;
 
 use super::{Protocols, TlsError, TlsServer, TlsStream};
-use crate::support::door::{Caller, SharedSocket};
+use crate::support::net::{Caller, SharedSocket};
 
 /// The first bytes of a TLS handshake: the type of the record, its version and length, and the type ClientHello. A frame
 /// of Riak's protocol with 352 MiB can have the first five, but no payload begins with the sixth.
@@ -31,10 +31,10 @@ async fn send_alert(stream: &TcpStream) -> io::Result<()> {
 }
 
 /// A connection with or without TLS.
-pub type MaybeTls = Either<SharedSocket, TlsStream<SharedSocket>>;
+pub(crate) type MaybeTls = Either<SharedSocket, TlsStream<SharedSocket>>;
 
 /// The socket of a connection. With it, the connection can be watched.
-pub fn socket(stream: &MaybeTls) -> &SharedSocket {
+pub(crate) fn socket(stream: &MaybeTls) -> &SharedSocket {
     match stream {
         Either::Left(socket) => socket,
         Either::Right(stream) => stream.get_ref(),
@@ -43,7 +43,7 @@ pub fn socket(stream: &MaybeTls) -> &SharedSocket {
 
 /// Logs why a connection got no TLS. A client that only left, as health checks do, was not refused.
 pub(crate) fn log_failed_handshake(caller: Caller, error: &io::Error) {
-    tracing::debug!(target: "ombak::tls::entrance", %error, peer = %caller, "connection setup failed");
+    tracing::debug!(%error, peer = %caller, "connection setup failed");
     match (error.kind(), error.get_ref().and_then(|cause| cause.downcast_ref())) {
         (_, Some(TlsError::Handshake(error))) => {
             if let Some(reason) = error.ssl_error().and_then(|stack| stack.errors().first()?.reason()) {

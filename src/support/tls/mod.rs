@@ -21,15 +21,17 @@ use openssl::ssl;
 use thiserror::Error;
 use tokio::io::AsyncWrite;
 
-use crate::support::door::{SharedSocket, Stream};
+use crate::support::net::{SharedSocket, Stream};
 
 pub use self::client::{TlsClient, TlsClientFiles};
+pub use self::entrance::Entrance;
 pub(crate) use self::entrance::log_failed_handshake;
-pub use self::entrance::{Entrance, MaybeTls, socket};
-pub use self::server::{TLS_1_2_SUITES, TlsFiles, TlsServer};
+pub(crate) use self::entrance::{MaybeTls, socket};
+pub(crate) use self::server::TLS_1_2_SUITES;
+pub use self::server::{TlsFiles, TlsServer};
 
 /// A stream with TLS over it.
-pub type TlsStream<S> = tokio_openssl::SslStream<S>;
+pub(crate) type TlsStream<S> = tokio_openssl::SslStream<S>;
 
 /// The protocols that client and server may agree on (ALPN). Each name comes after its length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,7 +97,7 @@ impl Stream for TlsStream<SharedSocket> {
 
 /// The common name in the client's certificate. `None` if there is no certificate, or it does not have exactly one
 /// common name.
-pub fn common_name<S>(stream: &TlsStream<S>) -> Option<String> {
+pub(crate) fn common_name<S>(stream: &TlsStream<S>) -> Option<String> {
     let certificate = stream.ssl().peer_certificate()?;
     let mut names = certificate.subject_name().entries_by_nid(Nid::COMMONNAME);
     let name = names.next()?.data().to_string().ok()?;

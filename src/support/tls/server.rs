@@ -20,11 +20,11 @@ use super::files::{certificates_at, files_in};
 use super::identity::Identity;
 use super::turns::Turns;
 use super::{Protocols, TlsError, TlsStream};
-use crate::support::door::SharedSocket;
+use crate::support::net::SharedSocket;
 use crate::support::telemetry::traffic::Handshake;
 
 /// The cipher suites for TLS 1.2. Old Riak clients have only the last ones.
-pub const TLS_1_2_SUITES: [&str; 10] = [
+pub(crate) const TLS_1_2_SUITES: [&str; 10] = [
     "ECDHE-ECDSA-AES128-GCM-SHA256",
     "ECDHE-RSA-AES128-GCM-SHA256",
     "ECDHE-ECDSA-AES256-GCM-SHA384",

@@ -1,6 +1,6 @@
 //! The check must find what is wrong. Here clients lie to the history about what they have sent and were told.
 
-use ombak::message::Reply;
+use ombak::internals::message::Reply;
 
 use crate::dumps::done;
 use crate::history::{Act, Call, Fault, Outcome, check};

@@ -3,7 +3,7 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use ombak::store::cassandra::CassandraOptions;
+use ombak::internals::store::cassandra::CassandraOptions;
 use rustix::process::Signal;
 
 use crate::dumps::{contents, expect_contents, fill};

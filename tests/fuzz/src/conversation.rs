@@ -5,22 +5,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ombak::domain::datatype::limits::UpdateLimits;
-use ombak::domain::dot::ActorId;
-use ombak::domain::object::ObjectLimits;
-use ombak::domain::props::{Property, PropsChange};
-use ombak::door::{Budget, Caller, Door};
-use ombak::engine::{DeleteMode, Engine, EngineOptions};
-use ombak::http::{Client, HttpOptions, HttpService};
-use ombak::mapreduce::MapReduceOptions;
-use ombak::message::Reply;
-use ombak::message::map_op::MapOpLayoutOption;
-use ombak::riak::{IndexQueries, Listings};
-use ombak::security::{
+use ombak::internals::domain::datatype::limits::UpdateLimits;
+use ombak::internals::domain::dot::ActorId;
+use ombak::internals::domain::object::ObjectLimits;
+use ombak::internals::domain::props::{Property, PropsChange};
+use ombak::internals::engine::{DeleteMode, Engine, EngineOptions};
+use ombak::internals::http::{Client, HttpOptions, HttpService};
+use ombak::internals::mapreduce::MapReduceOptions;
+use ombak::internals::message::Reply;
+use ombak::internals::message::map_op::MapOpLayoutOption;
+use ombak::internals::net::{Budget, Caller, Protocol};
+use ombak::internals::riak::{IndexQueries, Listings};
+use ombak::internals::security::{
     Algorithm, Audit, Directory, LoginLimits, Logins, Names, PasswordHash, RoleChange, Security, Source,
 };
-use ombak::service::{Answer, ClientState, Service, ServiceOptions};
-use ombak::store::memory::MemoryStore;
+use ombak::internals::service::{Answer, ClientState, Service, ServiceOptions};
+use ombak::internals::store::memory::MemoryStore;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
@@ -53,7 +53,9 @@ pub async fn guarded_service() -> Service {
     let engine =
         Engine::start(store.clone(), engine_options()).await.expect("a store in memory has nothing to fail on");
     let security =
-        Security::load(store, Algorithm::Pbkdf2 { iterations: 1 }).await.expect("nobody has changed anything");
+        Security::load(store, Algorithm::Pbkdf2 { iterations: 1 }, ombak::internals::security::TlsSupport::Mutual)
+            .await
+            .expect("nobody has changed anything");
     let password = PasswordHash::new(Algorithm::Pbkdf2 { iterations: 1 }, [0; 16], b"secret")
         .expect("the algorithm has its bounds");
     let source = Source { method: "password".to_owned(), options: Vec::new() };
@@ -65,11 +67,12 @@ pub async fn guarded_service() -> Service {
     let audit = Audit { by: String::new(), command: String::new() };
     security.change(audit, change).await.expect("the names are new");
     let limits = LoginLimits { checks_max: 1, failures_per_minute_max: 60 };
-    Service::new(engine, service_options()).guarded_by(Logins::new(security, limits).expect("there are random numbers"))
+    Service::new(engine, service_options())
+        .guarded_by(Logins::new(Default::default(), security, limits).expect("there are random numbers"))
 }
 
 fn client() -> ClientState {
-    ClientState::new(Caller { door: Door::Pbc, peer: None })
+    ClientState::new(Caller { protocol: Protocol::Pbc, peer: None })
 }
 
 /// A runtime whose clock is paused. It only moves on when every task waits for it.
@@ -114,7 +117,7 @@ pub fn exchange_http(bytes: &[u8]) -> Vec<u8> {
         let service = HttpService::new(engine().await, service_options(), http_options(), budget, address);
         let (near, far) = tokio::io::duplex(4096);
         let stopping = CancellationToken::new();
-        let caller = Caller { door: Door::Http, peer: None };
+        let caller = Caller { protocol: Protocol::Http, peer: None };
         let client = Client { caller, since: Instant::now(), socket: None };
         let serving = service.serve(near, client, &stopping);
         let (mut reader, mut writer) = tokio::io::split(far);

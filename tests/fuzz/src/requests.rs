@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use arbitrary::Arbitrary;
 use bytes::Bytes;
-use ombak::message::Request;
-use ombak::message::generated::map_field::MapFieldType;
-use ombak::message::generated::map_update::FlagOp;
-use ombak::message::generated::*;
-use ombak::message::map_op::MapOp;
+use ombak::internals::message::Request;
+use ombak::internals::message::generated::map_field::MapFieldType;
+use ombak::internals::message::generated::map_update::FlagOp;
+use ombak::internals::message::generated::*;
+use ombak::internals::message::map_op::MapOp;
 use prost::Message;
 
 /// A step of a conversation.

@@ -4,9 +4,9 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use ombak::domain::context::{CausalContext, ObjectIdentity};
-use ombak::domain::dot::{Dot, Time};
-use ombak::domain::key::{BucketName, ObjectName};
+use ombak::internals::domain::context::{CausalContext, ObjectIdentity};
+use ombak::internals::domain::dot::{Dot, Time};
+use ombak::internals::domain::key::{BucketName, ObjectName};
 use ombak_fuzz::heap;
 
 fuzz_target!(|input: &[u8]| heap::bounded(input.len(), || run(input)));

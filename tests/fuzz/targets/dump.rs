@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ombak::dump::{BlockWriter, DumpError, verify};
+use ombak::internals::dump::{BlockWriter, DumpError, verify};
 use ombak_fuzz::heap;
 
 /// With more, a short input could decompress to lists that exceed its memory.

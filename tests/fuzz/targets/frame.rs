@@ -5,7 +5,7 @@
 use arbitrary::Arbitrary;
 use bytes::{BufMut, BytesMut};
 use libfuzzer_sys::fuzz_target;
-use ombak::frame::{Frame, FrameCodec, FrameError};
+use ombak::internals::frame::{Frame, FrameCodec, FrameError};
 use ombak_fuzz::heap;
 use tokio_util::codec::{Decoder, Encoder};
 

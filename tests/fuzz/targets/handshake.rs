@@ -9,7 +9,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use libfuzzer_sys::fuzz_target;
-use ombak::tls::{Protocols, TlsClient, TlsClientFiles, TlsFiles, TlsServer};
+use ombak::internals::tls::{Protocols, TlsClient, TlsClientFiles, TlsFiles, TlsServer};
 use ombak_fuzz::conversation::paused;
 use openssl::asn1::Asn1Time;
 use openssl::ec::{EcGroup, EcKey};

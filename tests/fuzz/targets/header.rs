@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use ombak::store::embedded::fuzzing::use_header;
+use ombak::internals::store::embedded::fuzzing::use_header;
 use ombak_fuzz::heap;
 
 // Each cell has the path of all fields around it.

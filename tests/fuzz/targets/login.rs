@@ -8,10 +8,10 @@ use std::sync::LazyLock;
 use arbitrary::{Arbitrary, Unstructured};
 use bytes::Bytes;
 use libfuzzer_sys::{Corpus, fuzz_target};
-use ombak::door::{Caller, Door};
-use ombak::message::Reply;
-use ombak::message::generated::RpbAuthReq;
-use ombak::service::{Answer, ClientState, Service};
+use ombak::internals::message::Reply;
+use ombak::internals::message::generated::RpbAuthReq;
+use ombak::internals::net::{Caller, Protocol};
+use ombak::internals::service::{Answer, ClientState, Service};
 use ombak_fuzz::conversation::{guarded_service, runtime};
 use ombak_fuzz::heap;
 use prost::Message;
@@ -109,7 +109,7 @@ fn run(steps: &[Step]) {
 
 fn connect(service: &Service) -> ClientState {
     let peer = Some(SocketAddr::from(([127, 0, 0, 1], 4711)));
-    service.receive(Caller { door: Door::Pbc, peer }, true, Instant::now() + Duration::from_secs(30))
+    service.receive(Caller { protocol: Protocol::Pbc, peer }, true, Instant::now() + Duration::from_secs(30))
 }
 
 fn login(is_user: bool, is_right: bool) -> Vec<u8> {

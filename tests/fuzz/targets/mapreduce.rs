@@ -4,9 +4,9 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use ombak::erlang::external::{self, TermLimits};
-use ombak::erlang::{Term, json, print};
-use ombak::mapreduce::Job;
+use ombak::internals::erlang::external::{self, TermLimits};
+use ombak::internals::erlang::{Term, json, print};
+use ombak::internals::mapreduce::Job;
 use ombak_fuzz::heap;
 
 /// These limits are so low that short inputs reach them.

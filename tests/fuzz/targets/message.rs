@@ -5,14 +5,14 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use ombak::message::generated::map_field::MapFieldType;
-use ombak::message::generated::map_update::FlagOp;
-use ombak::message::generated::{CounterOp, MapField, MapUpdate, SetOp};
-use ombak::message::map_op::{
-    FieldName, FieldOperation, FieldUpdate, MapOp, MapOpError, MapOpLayout, MapOpLayoutOption, MapOpOptions,
-    MapOperation,
-};
-use ombak::message::{Reply, Request};
+use ombak::internals::domain::cell::FieldName;
+use ombak::internals::domain::datatype::{FieldOperation, FieldUpdate, MapOperation, SetOperation};
+use ombak::internals::message::code::Code;
+use ombak::internals::message::generated::map_field::MapFieldType;
+use ombak::internals::message::generated::map_update::FlagOp;
+use ombak::internals::message::generated::{CounterOp, MapField, MapUpdate, SetOp};
+use ombak::internals::message::map_op::{MapOp, MapOpError, MapOpLayout, MapOpLayoutOption, MapOpOptions, field_type};
+use ombak::internals::message::{Reply, Request};
 use ombak_fuzz::heap;
 use ombak_fuzz::requests::{Layout, map_op};
 
@@ -25,13 +25,15 @@ fuzz_target!(|input: &[u8]| {
 });
 
 fn run(code: u8, payload: &Bytes) {
-    if let Ok(request) = Request::decode(code, payload.clone()) {
+    if let Some(known) = Code::from_number(code)
+        && let Ok(request) = Request::decode(known, payload)
+    {
         assert_eq!(request.code().number(), code);
         let encoded = request.encode();
         // If a client sends only unknown fields, the message is empty. It does not decode again if it has required
         // fields.
         if !encoded.is_empty() {
-            assert_eq!(Request::decode(code, encoded).as_ref(), Ok(&request));
+            assert_eq!(Request::decode(known, &encoded).as_ref(), Ok(&request));
         }
         if let Request::DtUpdate(update) = &request
             && let Some(map_op) = update.op.as_ref().and_then(|op| op.map_op.as_ref())
@@ -50,12 +52,11 @@ fn run(code: u8, payload: &Bytes) {
 fn read_map_op(read: &MapOp) {
     for remembered in [None, Some(MapOpLayout::Released), Some(MapOpLayout::Preview)] {
         let options = MapOpOptions { layout: MapOpLayoutOption::Auto, remembered, depth_max: DEPTH_MAX };
-        let interpretation = match read.interpret(options) {
-            Ok(interpretation) => interpretation,
+        let operation = match read.clone().into_operation(options) {
+            Ok((operation, _)) => operation,
             Err(MapOpError::LayoutRefused { .. }) => panic!("both layouts are accepted"),
             Err(_) => continue,
         };
-        let operation = interpretation.operation;
         for layout in [Layout::Released, Layout::Preview] {
             // The released layout has no adds.
             if layout == Layout::Released && has_adds(&operation) {
@@ -65,9 +66,9 @@ fn read_map_op(read: &MapOp) {
                 Layout::Released => MapOpLayout::Released,
                 Layout::Preview => MapOpLayout::Preview,
             });
-            let again = write_map_op(&operation, layout).interpret(MapOpOptions { remembered, ..options });
-            let again = again.expect("what was written is well formed");
-            assert_eq!((again.operation, again.remember), (operation.clone(), remembered));
+            let again = write_map_op(&operation, layout).into_operation(MapOpOptions { remembered, ..options });
+            let (again, detected) = again.expect("what was written is well formed");
+            assert_eq!((again, detected.or(remembered)), (operation.clone(), remembered));
         }
     }
 }
@@ -82,7 +83,7 @@ fn has_adds(operation: &MapOperation) -> bool {
 
 fn write_map_op(operation: &MapOperation, layout: Layout) -> MapOp {
     let fields = |names: &[FieldName]| -> Vec<MapField> {
-        names.iter().map(|FieldName { name, kind }| field(name, *kind)).collect()
+        names.iter().map(|FieldName { name, kind }| field(name, field_type(*kind))).collect()
     };
     let updates: Vec<_> = operation.updates.iter().map(|update| write_update(update, layout)).collect();
     map_op(layout, &fields(&operation.adds), &fields(&operation.removes), &updates)
@@ -96,10 +97,10 @@ fn write_update(update: &FieldUpdate, layout: Layout) -> MapUpdate {
     let of = |kind| MapUpdate { field: Some(field(&update.name, kind)), ..MapUpdate::default() };
     match &update.operation {
         FieldOperation::Counter(increment) => {
-            let counter_op = Some(CounterOp { increment: *increment });
+            let counter_op = Some(CounterOp { increment: Some(*increment) });
             MapUpdate { counter_op, ..of(MapFieldType::Counter) }
         }
-        FieldOperation::Set { adds, removes } => {
+        FieldOperation::Set(SetOperation { adds, removes }) => {
             let set_op = Some(SetOp { adds: adds.clone(), removes: removes.clone() });
             MapUpdate { set_op, ..of(MapFieldType::Set) }
         }

@@ -4,12 +4,12 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use ombak::domain::cell::Payload;
-use ombak::domain::content::Content;
-use ombak::domain::datatype::DataType;
-use ombak::domain::hll::Registers;
-use ombak::domain::riak_object::{RiakObject, StateError};
-use ombak::domain::selection::LiveCells;
+use ombak::internals::domain::cell::Payload;
+use ombak::internals::domain::content::Content;
+use ombak::internals::domain::datatype::DataType;
+use ombak::internals::domain::hll::Registers;
+use ombak::internals::domain::riak_object::{RiakObject, StateError};
+use ombak::internals::domain::selection::LiveCells;
 use ombak_fuzz::heap;
 
 // Deflate can make a thousand bytes of one.

@@ -10,8 +10,8 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use ombak::message::code::Code;
-use ombak::message::generated::*;
+use ombak::internals::message::code::Code;
+use ombak::internals::message::generated::*;
 use ombak::server::TestServer;
 use prost::Message;
 

@@ -4,7 +4,7 @@
 
 use bytes::{Bytes, BytesMut};
 use libfuzzer_sys::{fuzz_mutator, fuzz_target, fuzzer_mutate};
-use ombak::frame::{Frame, FrameCodec};
+use ombak::internals::frame::{Frame, FrameCodec};
 use ombak_fuzz::conversation::converse;
 use ombak_fuzz::heap;
 use tokio_util::codec::{Decoder, Encoder};

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use ombak::message::Reply;
-use ombak::message::generated::{DtFetchResp, DtOp};
+use ombak::internals::message::Reply;
+use ombak::internals::message::generated::{DtFetchResp, DtOp};
 
 use super::Site;
 use crate::archives::{stop, wait_until_followed};

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, Instant, SystemTime};
 
-use ombak::message::Reply;
+use ombak::internals::message::Reply;
 
 use super::Site;
 use crate::archives::*;

@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use ombak::message::Reply;
+use ombak::internals::message::Reply;
 
 use super::Site;
 use super::s3::{Fault, KEY_ID, SECRET};

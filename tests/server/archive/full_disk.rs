@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-use ombak::message::{Reply, Request};
+use ombak::internals::message::{Reply, Request};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
 use super::Site;

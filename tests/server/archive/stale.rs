@@ -3,8 +3,8 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use ombak::message::Request;
-use ombak::message::code::Code;
+use ombak::internals::message::Request;
+use ombak::internals::message::code::Code;
 
 use super::{STALE_READS, Site};
 use crate::archives::wait_until_followed;

@@ -64,7 +64,7 @@ fn a_standby_follows_over_restarts_and_takes_over_without_a_loss() {
     let mut connection = primary.connect();
     let writer = std::thread::spawn(move || {
         (50 * rounds..)
-            .find(|number| matches!(connection.ask(&write(*number)), ombak::message::Reply::Error(_)))
+            .find(|number| matches!(connection.ask(&write(*number)), ombak::internals::message::Reply::Error(_)))
             .unwrap()
     });
     let mut waiting = standby.connect();

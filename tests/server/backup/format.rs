@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use ombak::dump::{BlockWriter, DumpError, verify};
+use ombak::internals::dump::{BlockWriter, DumpError, verify};
 
 use super::restored;
 use crate::dumps::*;

@@ -5,7 +5,7 @@ use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 
-use ombak::message::{Reply, Request};
+use ombak::internals::message::{Reply, Request};
 
 use super::restored;
 use crate::dumps::*;

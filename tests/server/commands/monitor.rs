@@ -5,9 +5,9 @@ use std::process::{Child, Stdio};
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Duration;
 
-use ombak::grpc::generated::atomix::pb::map::GetRequest;
-use ombak::message::generated::RpbAuthReq;
-use ombak::message::{Reply, Request};
+use ombak::internals::grpc::generated::atomix::pb::map::GetRequest;
+use ombak::internals::message::generated::RpbAuthReq;
+use ombak::internals::message::{Reply, Request};
 use serde_json::{Value as Json, json};
 
 use crate::requests::{get, put};

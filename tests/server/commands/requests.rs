@@ -5,14 +5,12 @@ use std::net::TcpListener;
 use std::thread;
 
 use bytes::Bytes;
-use clap::Parser;
-use ombak::cli::{Cli, Command};
-use ombak::config::Origin;
-use ombak::message::generated::*;
-use ombak::message::{Reply, Request};
+use ombak::internals::message::code::Code;
+use ombak::internals::message::generated::*;
+use ombak::internals::message::{Reply, Request};
 use serde_json::json;
 
-use crate::support::{Server, frame, ombak, text};
+use crate::support::{frame, ombak, text};
 
 /// Runs a command against a server that gives these replies, each to a request of its own. Returns its output or its error.
 fn against(replies: Vec<Reply>, line: &[&str]) -> (Result<String, String>, Vec<Request>) {
@@ -26,7 +24,7 @@ fn against(replies: Vec<Reply>, line: &[&str]) -> (Result<String, String>, Vec<R
             let mut request = vec![0; u32::from_be_bytes(length) as usize];
             stream.read_exact(&mut request).unwrap();
             stream.write_all(&frame(reply.code().number(), &reply.encode())).unwrap();
-            Request::decode(request[0], Bytes::from(request).slice(1..)).unwrap()
+            Request::decode(Code::from_number(request[0]).unwrap(), &Bytes::from(request).slice(1..)).unwrap()
         };
         replies.into_iter().map(answer).collect()
     });
@@ -50,35 +48,15 @@ fn error_reply(text: &'static str) -> Reply {
 
 #[test]
 fn the_arguments_are_consistent() {
-    ombak::program::definition().debug_assert();
-    ombak::cli::program(|program| program).debug_assert();
-}
-
-fn released(line: &str, env: &[(&str, &str)]) -> (Cli, ombak::config::Effective) {
-    let cli = Cli::try_parse_from(line.split(' ')).unwrap();
-    let env = env.iter().map(|(name, value)| (name.into(), value.into())).collect();
-    let effective = ombak::config::load(&cli.sources(tempfile::tempdir().unwrap().path().to_owned(), env)).unwrap();
-    (cli, effective)
+    ombak::internals::program::definition().debug_assert();
 }
 
 #[test]
 fn flags_win_over_the_environment() {
-    let line = "ombak serve --pbc a:1 --pbc b:2,c:3 --node-name n@h --data-dir /d --log warn";
-    let (_, effective) = released(line, &[("OMBAK_DATA_DIR", "/e"), ("OMBAK_PBC_LISTEN", "e:1")]);
-    assert_eq!(effective.config.pbc_listen, ["a:1", "b:2", "c:3"]);
-    assert_eq!(effective.config.node_name, "n@h");
-    assert_eq!(effective.config.data_dir.to_str(), Some("/d"));
-    assert_eq!(effective.config.log, "warn");
-    assert!(effective.origins.contains(&("data_dir", Origin::Flag)));
-}
-
-#[tokio::test]
-async fn the_released_enums_still_run_their_commands() {
-    let server = Server::start();
-    let (cli, effective) = released("ombak put b k v", &[("OMBAK_PBC_LISTEN", &server.address.to_string())]);
-    let Command::Ask(command) = &cli.command else { panic!("{cli:?}") };
-    ombak::cli::run(command, &effective).await.unwrap();
-    assert_eq!(printed(Ok(server.printed(&["get", "b", "k"])))["siblings"][0]["value"], "v");
+    let mut show = ombak();
+    show.args(["--data-dir", "/d", "config", "show"]).envs([("OMBAK_DATA_DIR", "/e"), ("OMBAK_NODE_NAME", "e@h")]);
+    let shown = text(&show.output().unwrap().stdout);
+    assert!(shown.contains("data_dir = \"/d\"") && shown.contains("node_name = \"e@h\""), "{shown}");
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use fastrand::Rng;
-use ombak::message::{Reply, Request};
+use ombak::internals::message::{Reply, Request};
 use serde_json::{Value as Json, json};
 
 use super::{json_of, printed};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ombak::message::generated::{RpbContent, RpbPair};
+use ombak::internals::message::generated::{RpbContent, RpbPair};
 
 use super::{MIB, Paused, bytes_read, noise, put_bytes, put_content, restart, start};
 use crate::support::{Server, http_get};

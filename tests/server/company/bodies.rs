@@ -3,9 +3,9 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use ombak::grpc::generated::atomix::pb::map::{BackupRequest, Entry};
-use ombak::grpc::generated::ombak::standby::standby_service_client::StandbyServiceClient;
-use ombak::grpc::generated::ombak::standby::{FindMissingRequest, MapName};
+use ombak::internals::grpc::generated::atomix::pb::map::{BackupRequest, Entry};
+use ombak::internals::grpc::generated::ombak::standby::standby_service_client::StandbyServiceClient;
+use ombak::internals::grpc::generated::ombak::standby::{FindMissingRequest, MapName};
 
 use super::MIB;
 use super::memory::capped;

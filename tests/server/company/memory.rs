@@ -6,8 +6,8 @@ use std::process::Stdio;
 use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ombak::client::encode_request;
-use ombak::message::generated::MapUpdate;
+use ombak::internals::client::encode_request;
+use ombak::internals::message::generated::MapUpdate;
 use serde_json::json;
 
 use super::{MIB, QUIET, bytes_of, noise, put_bytes};

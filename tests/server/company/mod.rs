@@ -13,8 +13,8 @@ use std::process::{Child, Stdio};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use ombak::message::generated::{RpbContent, RpbPutReq};
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::{RpbContent, RpbPutReq};
+use ombak::internals::message::{Reply, Request};
 use serde_json::Value as Json;
 
 use crate::support::{Env, Server, ombak};

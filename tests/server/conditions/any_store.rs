@@ -1,6 +1,6 @@
 //! Conditions and map replacements, on the store that the environment selects.
 
-use ombak::message::generated::MapUpdate;
+use ombak::internals::message::generated::MapUpdate;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};

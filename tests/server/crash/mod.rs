@@ -10,8 +10,8 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
-use ombak::message::generated::{DtOp, MapEntry};
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::{DtOp, MapEntry};
+use ombak::internals::message::{Reply, Request};
 
 use crate::requests::*;
 use crate::support::{Connection, Server, frame, setting, sized, text, wait_until};

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
-use ombak::message::Reply;
+use ombak::internals::message::Reply;
 
 use crate::crash::mixed::seeded;
 use crate::requests::*;

@@ -3,8 +3,8 @@
 use std::process::Output;
 
 use bytes::Bytes;
-use ombak::message::generated::{RpbContent, RpbLink, RpbPair, RpbPutReq};
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::{RpbContent, RpbLink, RpbPair, RpbPutReq};
+use ombak::internals::message::{Reply, Request};
 use serde_json::{Value as Json, json};
 
 use crate::support::{Server, http_get, text};

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use ombak::tls::{TlsFiles, TlsServer};
+use ombak::internals::tls::{TlsFiles, TlsServer};
 
 use super::{FORMS, Folder, expect_cause, powershell, windows};
 use crate::support::Server;

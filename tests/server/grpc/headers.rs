@@ -1,7 +1,7 @@
 //! Requests with a missing or incomplete header.
 
-use ombak::grpc::generated::atomix::pb::headers::RequestHeader;
-use ombak::grpc::generated::atomix::pb::map::{BackupRequest, GetRequest, PutRequest, RemoveRequest};
+use ombak::internals::grpc::generated::atomix::pb::headers::RequestHeader;
+use ombak::internals::grpc::generated::atomix::pb::map::{BackupRequest, GetRequest, PutRequest, RemoveRequest};
 use tonic::Code;
 
 use crate::grpc_client::*;

@@ -5,17 +5,17 @@ use std::num::NonZeroU32;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ombak::domain::atomix::{Condition, MapKey, MapName, Partitions};
-use ombak::domain::dot::ActorId;
-use ombak::door::{Door, Listener};
-use ombak::engine::atomix::{MapOptions, Maps};
-use ombak::grpc::generated::atomix::pb::headers::ResponseHeader;
-use ombak::grpc::generated::atomix::pb::map::map_service_server::{MapService, MapServiceServer};
-use ombak::grpc::generated::atomix::pb::map::*;
-use ombak::grpc::{FeedLogin, FeedOptions, FeedPhase, FeedProgress, GrpcOptions, GrpcServer, Tell, feed};
-use ombak::receipt::Receipt;
-use ombak::store::StoreBase;
-use ombak::store::memory::MemoryStore;
+use ombak::internals::domain::atomix::{Condition, MapKey, MapName, Partitions};
+use ombak::internals::domain::dot::ActorId;
+use ombak::internals::engine::atomix::{MapOptions, Maps};
+use ombak::internals::grpc::generated::atomix::pb::headers::ResponseHeader;
+use ombak::internals::grpc::generated::atomix::pb::map::map_service_server::{MapService, MapServiceServer};
+use ombak::internals::grpc::generated::atomix::pb::map::*;
+use ombak::internals::grpc::{FeedLogin, FeedOptions, FeedPhase, FeedProgress, GrpcOptions, GrpcServer, Tell, feed};
+use ombak::internals::net::{Listener, Protocol};
+use ombak::internals::receipt::Receipt;
+use ombak::internals::store::StoreBase;
+use ombak::internals::store::memory::MemoryStore;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
@@ -66,7 +66,7 @@ fn options() -> GrpcOptions {
 #[tokio::test]
 async fn the_health_service_says_when_no_writes_are_taken_any_more() {
     let (store, maps) = maps().await;
-    let listener = Listener::bind(Door::Grpc, "127.0.0.1:0", None).await.unwrap();
+    let listener = Listener::bind(Protocol::Grpc, "127.0.0.1:0", None).await.unwrap();
     let server = GrpcServer::new(listener, maps, options());
     let address = server.address();
     let stopping = CancellationToken::new();

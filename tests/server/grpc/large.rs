@@ -2,9 +2,9 @@
 
 use std::io::{Seek, Write};
 
-use ombak::grpc::generated::atomix::pb::map::Entry;
-use ombak::grpc::generated::ombak::standby::standby_service_client::StandbyServiceClient;
-use ombak::grpc::generated::ombak::standby::{FindMissingRequest, KeyDigest, MapName};
+use ombak::internals::grpc::generated::atomix::pb::map::Entry;
+use ombak::internals::grpc::generated::ombak::standby::standby_service_client::StandbyServiceClient;
+use ombak::internals::grpc::generated::ombak::standby::{FindMissingRequest, KeyDigest, MapName};
 use tonic::Code;
 
 use crate::grpc_client::*;

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::process::{Child, Command, Output, Stdio};
 
-use ombak::grpc::generated::atomix::pb::map::PutRequest;
+use ombak::internals::grpc::generated::atomix::pb::map::PutRequest;
 
 use crate::dumps::{backup, embedded, expect_refusal, restored, succeeded};
 use crate::grpc_client::*;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ombak::grpc::generated::atomix::pb::headers::ResponseStatus;
-use ombak::grpc::generated::atomix::pb::map::BackupRequest;
+use ombak::internals::grpc::generated::atomix::pb::headers::ResponseStatus;
+use ombak::internals::grpc::generated::atomix::pb::map::BackupRequest;
 use tonic::Code;
 use tonic::transport::Endpoint;
 

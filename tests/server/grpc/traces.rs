@@ -5,8 +5,8 @@ use std::io::{Read, Write};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use ombak::grpc::generated::atomix::pb::map::PutRequest;
-use ombak::tls::{Protocols, TlsFiles, TlsServer};
+use ombak::internals::grpc::generated::atomix::pb::map::PutRequest;
+use ombak::internals::tls::{Protocols, TlsFiles, TlsServer};
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{TraceService, TraceServiceServer};
 use opentelemetry_proto::tonic::collector::trace::v1::{ExportTraceServiceRequest, ExportTraceServiceResponse};
 use opentelemetry_proto::tonic::common::v1::KeyValue;

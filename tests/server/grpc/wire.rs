@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use ombak::grpc::generated::FILE_DESCRIPTORS;
-use ombak::grpc::generated::atomix::pb::headers::{RequestHeader, ResponseHeader, ResponseStatus};
-use ombak::grpc::generated::atomix::pb::map::{
+use ombak::internals::grpc::generated::FILE_DESCRIPTORS;
+use ombak::internals::grpc::generated::atomix::pb::headers::{RequestHeader, ResponseHeader, ResponseStatus};
+use ombak::internals::grpc::generated::atomix::pb::map::{
     BackupResponse, Digest, Entry, GetResponse, PutRequest, PutResponse, Value,
 };
-use ombak::grpc::generated::atomix::primitive::PrimitiveId;
-use ombak::grpc::generated::atomix::protocol::ProtocolId;
+use ombak::internals::grpc::generated::atomix::primitive::PrimitiveId;
+use ombak::internals::grpc::generated::atomix::protocol::ProtocolId;
 use prost::Message;
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{FileDescriptorProto, FileDescriptorSet};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::process::Command;
 use std::thread;
 
-use ombak::message::Request;
+use ombak::internals::message::Request;
 
 use crate::requests::{put, set, update};
 use crate::support::{Server, can_trace, http_get, serve, skip};

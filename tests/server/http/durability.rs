@@ -1,6 +1,6 @@
 //! `sync_on_write` on a server that does not sync by itself within a test. A write that only waits gets no answer.
 
-use ombak::message::Reply;
+use ombak::internals::message::Reply;
 
 use crate::http::{TEXT, ask, expect_status};
 use crate::requests;

@@ -1,7 +1,7 @@
 //! The bytes of the JSON in Riak's HTTP API, on which old clients rely.
 
-use ombak::message::Request;
-use ombak::message::generated::{DtOp, SetOp};
+use ombak::internals::message::Request;
+use ombak::internals::message::generated::{DtOp, SetOp};
 use serde_json::{Value, json};
 
 use crate::http::{TEXT, ask, expect_status};

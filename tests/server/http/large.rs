@@ -1,7 +1,7 @@
 //! Objects and requests that are too large for one way to them.
 
-use ombak::message::generated::{DtUpdateReq, RpbContent, RpbPair, RpbPutReq};
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::{DtUpdateReq, RpbContent, RpbPair, RpbPutReq};
+use ombak::internals::message::{Reply, Request};
 
 use crate::http::{TEXT, ask, exchange, expect_status};
 use crate::requests::{set, update, update_req};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-use ombak::telemetry::metrics;
+use ombak::internals::telemetry::metrics;
 
 use crate::support::{Server, http_get, make_certificates, text};
 

@@ -5,8 +5,8 @@ use std::io::Read;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use flate2::Compression;
 use flate2::read::{DeflateEncoder, ZlibEncoder};
-use ombak::message::generated::map_field::MapFieldType;
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::map_field::MapFieldType;
+use ombak::internals::message::{Reply, Request};
 
 use super::{TEXT, ask, expect_status};
 use crate::requests::{delete, field, get, in_counter, map, put, set, update, update_with};

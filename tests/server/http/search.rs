@@ -1,8 +1,8 @@
 //! The front ends of search. `tests/suites/search` has the query language, and `indexing` how indexes follow.
 
 use bytes::Bytes;
-use ombak::erlang::{Term, external};
-use ombak::message::generated::*;
+use ombak::internals::erlang::{Term, external};
+use ombak::internals::message::generated::*;
 use prost::Message;
 use serde_json::{Value as Json, json};
 

@@ -2,8 +2,8 @@
 
 use std::io::{Read, Write};
 
-use ombak::message::generated::RpbPair;
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::RpbPair;
+use ombak::internals::message::{Reply, Request};
 use openssl::ssl::{SslConnector, SslMethod, SslStream};
 
 use super::{TEXT, ask, curl_trusting, exact_header, exchange, expect_status, start_with_https};

@@ -2,10 +2,10 @@
 
 use std::io::Read;
 
-use ombak::grpc::generated::atomix::partition::JoinPartitionGroupRequest;
-use ombak::grpc::generated::atomix::partition::partition_service_client::PartitionServiceClient;
-use ombak::security::basic_authorization;
-use ombak::tls::{TlsClient, TlsClientFiles};
+use ombak::internals::grpc::generated::atomix::partition::JoinPartitionGroupRequest;
+use ombak::internals::grpc::generated::atomix::partition::partition_service_client::PartitionServiceClient;
+use ombak::internals::security::basic_authorization;
+use ombak::internals::tls::{TlsClient, TlsClientFiles};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint};

@@ -11,7 +11,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 
-use ombak::security::basic_authorization;
+use ombak::internals::security::basic_authorization;
 use openssl::ssl::{SslConnector, SslConnectorBuilder, SslMethod, SslStream};
 use tempfile::TempDir;
 

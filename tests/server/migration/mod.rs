@@ -10,7 +10,7 @@ use std::net::TcpListener;
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::ZlibEncoder;
-use ombak::message::generated::{RpbBucketProps, RpbCommitHook, RpbGetResp, RpbModFun};
+use ombak::internals::message::generated::{RpbBucketProps, RpbCommitHook, RpbGetResp, RpbModFun};
 
 use self::any_store::recorded::{fetch, recordings, reply_of};
 use self::any_store::source::{Fault, SET, Source, content, name, raw_set};

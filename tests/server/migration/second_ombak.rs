@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread;
 
-use ombak::message::generated::{RpbBucketProps, RpbSetBucketReq};
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::{RpbBucketProps, RpbSetBucketReq};
+use ombak::internals::message::{Reply, Request};
 use serde_json::{Value as Json, json};
 
 use super::any_store::source::read_frame;

@@ -1,8 +1,8 @@
 //! Fields that clients leave out. Riak needs some of them, and works without the others.
 
-use ombak::message::generated::map_field::MapFieldType;
-use ombak::message::generated::*;
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::map_field::MapFieldType;
+use ombak::internals::message::generated::*;
+use ombak::internals::message::{Reply, Request};
 
 use crate::requests::*;
 use crate::support::{Connection, Server};

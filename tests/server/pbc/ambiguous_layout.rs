@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bytes::Bytes;
-use ombak::message::generated::map_field::MapFieldType;
-use ombak::message::generated::{DtFetchReq, DtFetchResp, RpbErrorResp};
+use ombak::internals::message::generated::map_field::MapFieldType;
+use ombak::internals::message::generated::{DtFetchReq, DtFetchResp, RpbErrorResp};
 use prost::Message;
 
 use crate::requests::{fetch_req, field, idempotency_key, in_counter};

@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use ombak::domain::quorum::Quorum;
-use ombak::message::generated::*;
-use ombak::message::{Reply, Request};
+use ombak::internals::domain::quorum::Quorum;
+use ombak::internals::message::generated::*;
+use ombak::internals::message::{Reply, Request};
 
 use crate::requests::*;
 use crate::support::{Connection, Env, Server};

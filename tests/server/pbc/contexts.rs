@@ -1,9 +1,9 @@
 //! Contexts that are stale, foreign, broken, or older than a delete (`riak-behaviour.md#update`,
 //! `riak-behaviour.md#plain-requests`).
 
-use ombak::message::generated::map_field::MapFieldType;
-use ombak::message::generated::{DtFetchResp, DtOp, DtUpdateReq, DtValue, RpbGetReq, RpbGetResp};
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::map_field::MapFieldType;
+use ombak::internals::message::generated::{DtFetchResp, DtOp, DtUpdateReq, DtValue, RpbGetReq, RpbGetResp};
+use ombak::internals::message::{Reply, Request};
 
 use crate::requests::*;
 use crate::support::{Connection, Server, text};

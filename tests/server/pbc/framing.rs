@@ -1,6 +1,6 @@
 //! Valid and invalid frames (`riak-behaviour.md#connections`, `riak-behaviour.md#error-texts`).
 
-use ombak::message::Reply;
+use ombak::internals::message::Reply;
 
 use crate::requests::{get, put};
 use crate::support::{Connection, RawFrame, Server, error_frame, frame, text, unhex};

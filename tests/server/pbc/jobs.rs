@@ -2,10 +2,10 @@
 //! fail (`riak-behaviour.md#mapreduce`).
 
 use bytes::Bytes;
-use ombak::erlang::Term;
-use ombak::erlang::external::encode_list;
-use ombak::message::generated::{RpbBucketProps, RpbCsBucketReq, RpbMapRedReq, RpbSetBucketReq};
-use ombak::message::{Reply, Request};
+use ombak::internals::erlang::Term;
+use ombak::internals::erlang::external::encode_list;
+use ombak::internals::message::generated::{RpbBucketProps, RpbCsBucketReq, RpbMapRedReq, RpbSetBucketReq};
+use ombak::internals::message::{Reply, Request};
 use serde_json::{Value, json};
 
 use crate::requests::{get, put};

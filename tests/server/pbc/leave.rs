@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ombak::message::generated::RpbMapRedReq;
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::RpbMapRedReq;
+use ombak::internals::message::{Reply, Request};
 use socket2::SockRef;
 
 use crate::requests::put;

@@ -6,7 +6,7 @@ use std::thread;
 
 use prost::encoding::bytes::encode;
 
-use ombak::message::Reply;
+use ombak::internals::message::Reply;
 
 use crate::requests::{allow_siblings, delete, get};
 use crate::support::{Connection, Server, after_shell, serve, text};

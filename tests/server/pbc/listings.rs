@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use ombak::message::generated::{RpbListBucketsReq, RpbListKeysReq};
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::{RpbListBucketsReq, RpbListKeysReq};
+use ombak::internals::message::{Reply, Request};
 
 use crate::requests::put;
 use crate::support::{Connection, Server, text};

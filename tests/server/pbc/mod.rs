@@ -7,6 +7,7 @@ mod contexts;
 mod framing;
 mod idle;
 mod jobs;
+mod large_sets;
 mod leave;
 pub mod limits;
 mod listings;

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use fastrand::Rng;
-use ombak::message::Reply;
-use ombak::message::generated::{MapEntry, MapUpdate};
+use ombak::internals::message::Reply;
+use ombak::internals::message::generated::{MapEntry, MapUpdate};
 
 use crate::requests::{fetch, in_counter, in_map, in_register, in_set, map, update};
 use crate::support::{Server, after_shell, serve, setting, sized, text};

@@ -3,8 +3,8 @@
 //! `riak-behaviour.md#old-counters`).
 
 use bytes::Bytes;
-use ombak::message::generated::*;
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::*;
+use ombak::internals::message::{Reply, Request};
 
 use crate::requests::*;
 use crate::support::{Connection, Server, text, unhex};

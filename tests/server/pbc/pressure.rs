@@ -4,8 +4,8 @@
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 
-use ombak::message::generated::DtUpdateReq;
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::DtUpdateReq;
+use ombak::internals::message::{Reply, Request};
 
 use crate::requests::{counter, fetch, get, put, update, update_req};
 use crate::support::{Connection, Server, frame, wait_until};

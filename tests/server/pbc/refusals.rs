@@ -1,8 +1,8 @@
 //! Every error text of data types that clients may compare, byte for byte (`riak-behaviour.md#error-texts`).
 
-use ombak::message::generated::map_field::MapFieldType;
-use ombak::message::generated::*;
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::map_field::MapFieldType;
+use ombak::internals::message::generated::*;
+use ombak::internals::message::{Reply, Request};
 
 use crate::requests::*;
 use crate::support::{Server, text, unhex};

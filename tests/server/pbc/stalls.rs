@@ -3,9 +3,9 @@
 use std::io::Write;
 use std::time::Duration;
 
-use ombak::config::Config;
-use ombak::message::Reply;
-use ombak::message::generated::{RpbBucketProps, RpbGetBucketReq, RpbSetBucketReq};
+use ombak::internals::config::Config;
+use ombak::internals::message::Reply;
+use ombak::internals::message::generated::{RpbBucketProps, RpbGetBucketReq, RpbSetBucketReq};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -218,7 +218,7 @@ fn properties_whose_setter_left_take_effect_all_the_same() {
     let mut setter = server.connect();
     let props = Some(RpbBucketProps { allow_mult: Some(true), ..RpbBucketProps::default() });
     let set = RpbSetBucketReq { bucket: Some("b".into()), props, ..RpbSetBucketReq::default() };
-    let set = ombak::message::Request::SetBucket(Box::new(set));
+    let set = ombak::internals::message::Request::SetBucket(Box::new(set));
     setter.send_frame(set.code().number(), &set.encode());
     server.disk.wait_until_asked();
     let free = server.free_connections();
@@ -230,7 +230,7 @@ fn properties_whose_setter_left_take_effect_all_the_same() {
     other.send(&put_frame("k"));
     assert_eq!(other.receive(), (12, vec![]));
     let request = RpbGetBucketReq { bucket: Some("b".into()), ..RpbGetBucketReq::default() };
-    let request = ombak::message::Request::GetBucket(request);
+    let request = ombak::internals::message::Request::GetBucket(request);
     wait_until("the stored properties take effect", || match other.ask(&request) {
         Reply::Bucket(reply) => reply.props.allow_mult == Some(true),
         reply => panic!("{reply:?}"),

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use ombak::config::Config;
-use ombak::door::{Budget, Caller, Door, Stream};
-use ombak::message::Reply;
-use ombak::message::generated::RpbAuthReq;
-use ombak::service::{ClientState, Service};
-use ombak::session::{Connection, Ended, SessionOptions};
+use ombak::internals::config::Config;
+use ombak::internals::message::Reply;
+use ombak::internals::message::generated::RpbAuthReq;
+use ombak::internals::net::{Budget, Caller, Protocol, Stream};
+use ombak::internals::service::{ClientState, Service};
+use ombak::internals::session::{Connection, Ended, SessionOptions};
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf, duplex};
 use tokio::runtime::Builder;
@@ -67,7 +67,7 @@ impl Stream for Masked {
 }
 
 fn state() -> ClientState {
-    ClientState::new(Caller { door: Door::Pbc, peer: Some("127.0.0.1:4711".parse().unwrap()) })
+    ClientState::new(Caller { protocol: Protocol::Pbc, peer: Some("127.0.0.1:4711".parse().unwrap()) })
 }
 
 fn connection(stream: Masked, state: ClientState, service: &Service, options: SessionOptions) -> Connection<Masked> {
@@ -89,7 +89,7 @@ async fn check(client: &mut Masked, request: &[u8], reply: [u8; 5]) {
 
 /// The state of a new client at 127.0.0.1, which has 30 seconds to log in if it must.
 fn arrived(service: &Service) -> ClientState {
-    let caller = Caller { door: Door::Pbc, peer: Some("127.0.0.1:4711".parse().unwrap()) };
+    let caller = Caller { protocol: Protocol::Pbc, peer: Some("127.0.0.1:4711".parse().unwrap()) };
     service.receive(caller, true, Instant::now() + Duration::from_secs(30))
 }
 
@@ -267,12 +267,15 @@ fn a_request_that_panics_is_answered_and_the_connection_goes_on() {
         let mut state = state();
         let large = put("default", "b", "k", &"v".repeat(2 << 20));
         let answer = service.answer(&mut state, large.code().number(), &large.encode()).await;
-        let ombak::service::Answer::Reply(ombak::message::Reply::Error(error), _) = answer else {
+        let ombak::internals::service::Answer::Reply(ombak::internals::message::Reply::Error(error), _) = answer else {
             panic!("{answer:?}")
         };
         assert_eq!(error.errmsg, "Error processing incoming message: error:internal_error");
         let small = put("default", "b", "k", "v");
         let answer = service.answer(&mut state, small.code().number(), &small.encode()).await;
-        assert!(matches!(answer, ombak::service::Answer::Reply(ombak::message::Reply::Put(_), _)), "{answer:?}");
+        assert!(
+            matches!(answer, ombak::internals::service::Answer::Reply(ombak::internals::message::Reply::Put(_), _)),
+            "{answer:?}"
+        );
     });
 }

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ombak::message::generated::map_field::MapFieldType;
-use ombak::message::generated::*;
-use ombak::message::map_op::MapOp;
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::map_field::MapFieldType;
+use ombak::internals::message::generated::*;
+use ombak::internals::message::map_op::MapOp;
+use ombak::internals::message::{Reply, Request};
 use serde_json::{Value as Json, json};
 
 use crate::requests::*;

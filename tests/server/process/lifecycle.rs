@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use ombak::message::Reply;
+use ombak::internals::message::Reply;
 
 use crate::requests::{counter, fetch, in_counter, map, put, update};
 use crate::support::{FEW_FILES, Server, frame, ombak, reserved_address, serve, text};

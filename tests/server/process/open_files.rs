@@ -4,7 +4,7 @@ use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 
-use ombak::message::Reply;
+use ombak::internals::message::Reply;
 
 use crate::requests::put;
 use crate::support::{FEW_FILES, Server, after_shell, http_get, many_sockets, raise_open_files_limit, serve, skip};

@@ -5,10 +5,11 @@ use std::os::unix::net::UnixStream;
 use std::process::Command;
 use std::time::Duration;
 
-use ombak::control::{ControlRequest, request};
+use ombak::internals::control::ControlRequest;
 use tempfile::TempDir;
 
 use crate::dumps::{expect_refusal, succeeded};
+use crate::in_process::request;
 use crate::requests::put;
 use crate::support::{Server, http_get, ombak, serve, skip, stop, wait_until};
 

@@ -4,21 +4,22 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
 
-use ombak::control::{
+use ombak::internals::control::{
     Admin, BucketTypeState, ControlReply, ControlRequest, ControlServer, Inspected, InspectedField, InspectedKind,
     Inspection, MapAdmin, MapChange, MapPlace, Question, SecurityWords, StandbyFeeder, StandbyProgress, StandbyRequest,
-    WireBytes, request, request_stream,
+    WireBytes, send,
 };
-use ombak::engine::atomix::Maps;
-use ombak::message::Reply;
-use ombak::message::generated::map_field::MapFieldType;
-use ombak::security::{Algorithm, Security};
-use ombak::telemetry::report::Report;
+use ombak::internals::engine::atomix::Maps;
+use ombak::internals::message::Reply;
+use ombak::internals::message::generated::map_field::MapFieldType;
+use ombak::internals::security::{Algorithm, Security};
+use ombak::internals::telemetry::report::Report;
 use serde_json::{Value as Json, json};
 use tokio_util::sync::CancellationToken;
 
 use crate::commands::top::matching;
 use crate::in_process::InProcess;
+use crate::in_process::request;
 use crate::receipts::grpc::{serve_maps, visible_value};
 use crate::receipts::{server, wait_for_disk_waiters, wait_until_visible};
 use crate::requests::{field, get, in_set, map, put, set, update};
@@ -40,11 +41,14 @@ impl StandbyFeeder for NoStandbys {
 
 /// Serves the control socket. It runs on the runtime of the caller.
 pub async fn serve_control(server: &InProcess, maps: Maps) {
-    let security = Security::load(server.store.clone(), Algorithm::PBKDF2).await.unwrap();
+    let security =
+        Security::load(server.store.clone(), Algorithm::PBKDF2, ombak::internals::security::TlsSupport::Mutual)
+            .await
+            .unwrap();
     let node_name = "n".into();
     let maps = Some(MapAdmin { maps, standbys: Box::new(NoStandbys) });
     let (engine, started) = (server.engine.clone(), Instant::now());
-    let admin = Admin { engine, maps, security, node_name, started, doors: Vec::new(), report: Report::default() };
+    let admin = Admin { engine, maps, security, node_name, started, listeners: Vec::new(), report: Report::default() };
     let control = ControlServer::bind(&server.data_dir()).unwrap();
     tokio::spawn(control.serve(Arc::new(admin), CancellationToken::new()));
 }
@@ -173,13 +177,14 @@ fn check_during_stall(cases: Vec<(ControlRequest, Shows)>) {
     runtime.block_on(async {
         wait_until("the put to the map is visible", || visible_value(&maps, "new", &mut unsynced));
         let asked = cases.into_iter().map(|(asked, shows)| {
-            let (dir, question) = (dir.clone(), asked.clone());
+            let (dir, question) = (dir.clone(), asked);
+            let asked = serde_json::to_string(&question).unwrap();
             (asked, shows, tokio::spawn(async move { request(&dir, &question).await.unwrap() }))
         });
         let asked: Vec<_> = asked.collect();
         let expect_no_response = || {
             for (asked, _, answer) in &asked {
-                assert!(!answer.is_finished(), "{asked:?} was answered");
+                assert!(!answer.is_finished(), "{asked} was answered");
             }
         };
         // The first connection and the put to the map wait too.
@@ -195,14 +200,14 @@ fn check_during_stall(cases: Vec<(ControlRequest, Shows)>) {
             request(&dir, &asked).await.unwrap();
         }
         let standby = StandbyRequest { to: "nowhere".into(), ..StandbyRequest::default() };
-        let mut fed = request_stream(&dir, &ControlRequest::MapBackup { standby }).await.unwrap();
+        let mut fed = send(&dir, &ControlRequest::MapBackup { standby }).await.unwrap();
         assert!(matches!(fed.next().await.unwrap(), ControlReply::MapBackup { .. }));
 
         expect_no_response();
         server.disk.go_on();
         for (asked, shows, answer) in asked {
             let reply = answer.await.unwrap();
-            assert!(shows(&reply), "{asked:?}: {reply:?}");
+            assert!(shows(&reply), "{asked}: {reply:?}");
         }
         assert!(matches!(putting.await.unwrap(), ControlReply::MapPut { .. }));
     });

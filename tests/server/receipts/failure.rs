@@ -1,10 +1,11 @@
 //! A write has failed. Clients of every protocol can still read what is durable, also on older connections.
 
-use ombak::control::{ControlReply, Question, request};
-use ombak::message::generated::RpbListKeysReq;
-use ombak::message::{Reply, Request};
+use ombak::internals::control::{ControlReply, Question};
+use ombak::internals::message::generated::RpbListKeysReq;
+use ombak::internals::message::{Reply, Request};
 
 use crate::grpc_client::{connect, get as get_key, put as put_key};
+use crate::in_process::request;
 use crate::receipts::control::{inspect, serve_control};
 use crate::receipts::grpc::serve_maps;
 use crate::receipts::{server, wait_until_visible};

@@ -5,18 +5,18 @@ use std::num::NonZeroU32;
 use std::pin::Pin;
 use std::time::Duration;
 
-use ombak::domain::atomix::{self, MapKey, Partitions};
-use ombak::door::{Door, Listener};
-use ombak::engine::atomix::{MapOptions, Maps};
-use ombak::grpc::generated::atomix::cluster::JoinClusterRequest;
-use ombak::grpc::generated::atomix::cluster::cluster_service_client::ClusterServiceClient;
-use ombak::grpc::generated::atomix::partition::JoinPartitionGroupRequest;
-use ombak::grpc::generated::atomix::partition::partition_service_client::PartitionServiceClient;
-use ombak::grpc::generated::atomix::pb::map::BackupRequest;
-use ombak::grpc::generated::ombak::standby::standby_service_client::StandbyServiceClient;
-use ombak::grpc::generated::ombak::standby::{FindMissingRequest, KeyDigest, ListDigestsRequest, MapName};
-use ombak::grpc::{GrpcOptions, GrpcServer};
-use ombak::receipt::Receipt;
+use ombak::internals::domain::atomix::{self, MapKey, Partitions};
+use ombak::internals::engine::atomix::{MapOptions, Maps};
+use ombak::internals::grpc::generated::atomix::cluster::JoinClusterRequest;
+use ombak::internals::grpc::generated::atomix::cluster::cluster_service_client::ClusterServiceClient;
+use ombak::internals::grpc::generated::atomix::partition::JoinPartitionGroupRequest;
+use ombak::internals::grpc::generated::atomix::partition::partition_service_client::PartitionServiceClient;
+use ombak::internals::grpc::generated::atomix::pb::map::BackupRequest;
+use ombak::internals::grpc::generated::ombak::standby::standby_service_client::StandbyServiceClient;
+use ombak::internals::grpc::generated::ombak::standby::{FindMissingRequest, KeyDigest, ListDigestsRequest, MapName};
+use ombak::internals::grpc::{GrpcOptions, GrpcServer};
+use ombak::internals::net::{Listener, Protocol};
+use ombak::internals::receipt::Receipt;
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
@@ -55,7 +55,7 @@ pub async fn serve_maps(server: &InProcess) -> (Maps, SocketAddr) {
         slow_request: None,
         access_log: false,
     };
-    let listener = Listener::bind(Door::Grpc, "127.0.0.1:0", None).await.unwrap();
+    let listener = Listener::bind(Protocol::Grpc, "127.0.0.1:0", None).await.unwrap();
     let grpc = GrpcServer::new(listener, maps.clone(), options);
     let address = grpc.address();
     tokio::spawn(grpc.serve(CancellationToken::new()));

@@ -7,11 +7,11 @@ mod failure;
 mod grpc;
 mod pbc;
 
-use ombak::config::Config;
-use ombak::domain::key::{BucketName, ObjectName};
-use ombak::domain::props::{Property, PropsChange};
-use ombak::engine::ReadOptions;
-use ombak::receipt::Receipt;
+use ombak::internals::config::Config;
+use ombak::internals::domain::key::{BucketName, ObjectName};
+use ombak::internals::domain::props::{Property, PropsChange};
+use ombak::internals::engine::ReadOptions;
+use ombak::internals::receipt::Receipt;
 
 use crate::in_process::InProcess;
 use crate::support::wait_until;

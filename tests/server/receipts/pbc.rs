@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::io::ErrorKind;
 
 use bytes::Bytes;
-use ombak::message::code::{Code, Direction};
-use ombak::message::generated::rpb_index_req::IndexQueryType;
-use ombak::message::generated::*;
-use ombak::message::{Reply, Request};
+use ombak::internals::message::code::{Code, Direction};
+use ombak::internals::message::generated::rpb_index_req::IndexQueryType;
+use ombak::internals::message::generated::*;
+use ombak::internals::message::{Reply, Request};
 
 use crate::receipts::{server, wait_for_disk_waiters, wait_until_visible};
 use crate::requests::{allow_siblings, counter, delete, fetch, get, put, set, update};

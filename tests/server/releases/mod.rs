@@ -37,25 +37,15 @@ fn set_keys(command: &mut Command, prefix: &str, keys: &toml::Table) {
 
 #[test]
 fn every_released_key_is_accepted_in_a_file_and_in_the_environment() {
-    for release in ["0.1.0", "0.1.1"].into_iter().chain(released::RELEASES) {
-        let warnings = usize::from(release == "0.1.0");
-        let file = format!("{}/tests/server/releases/{release}.toml", env!("CARGO_MANIFEST_DIR"));
-        let (mut with_file, mut with_env) = (ombak(), ombak());
-        with_file.args(["--config", &file]);
-        set_keys(&mut with_env, "OMBAK", &std::fs::read_to_string(&file).unwrap().parse().unwrap());
-        for mut command in [with_file, with_env] {
-            let output = command.args(["config", "show"]).output().unwrap();
-            assert!(output.status.success(), "{output:?}");
-            assert_eq!(text(&output.stderr).matches("is deprecated").count(), warnings, "{output:?}");
-        }
+    let release = released::RELEASES.last().unwrap();
+    let file = format!("{}/tests/server/releases/{release}.toml", env!("CARGO_MANIFEST_DIR"));
+    let (mut with_file, mut with_env) = (ombak(), ombak());
+    with_file.args(["--config", &file]);
+    set_keys(&mut with_env, "OMBAK", &std::fs::read_to_string(&file).unwrap().parse().unwrap());
+    for mut command in [with_file, with_env] {
+        let output = command.args(["config", "show"]).output().unwrap();
+        assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
     }
-}
-
-#[test]
-fn a_server_starts_with_a_deprecated_key_and_names_its_successor() {
-    let warnings = Server::start_with(&[("OMBAK_UNAPPLIED_SIZE_BYTES_MAX", "67108864")]).warnings();
-    let [warning] = &warnings[..] else { panic!("{warnings:?}") };
-    assert!(warning.contains("OMBAK_UNAPPLIED_SIZE_BYTES_MAX") && warning.contains("`store_memory_bytes_max`"));
 }
 
 /// Whether a help shows a word of `commands.txt`.

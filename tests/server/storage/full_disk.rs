@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use ombak::message::Reply;
+use ombak::internals::message::Reply;
 
 use crate::requests::{counter, get, put, update};
 use crate::support::{Connection, Server, broken_pipe, http_get, text};

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::{fs, iter};
 
-use ombak::message::generated::RpbGetReq;
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::RpbGetReq;
+use ombak::internals::message::{Reply, Request};
 
 use crate::requests::{delete, get, put};
 use crate::support::{Connection, Server, http_get, ombak, stop, text, wait_until};

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use ombak::message::Reply;
+use ombak::internals::message::Reply;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
 use super::full_disk::{MIB, assert_status_of_failure, value};

@@ -4,10 +4,10 @@ use std::io::{Read, Write as _};
 use std::net::TcpStream;
 
 use bytes::Bytes;
-use ombak::client::encode_request;
-use ombak::message::generated::map_field::MapFieldType;
-use ombak::message::generated::*;
-use ombak::message::{Reply, Request};
+use ombak::internals::client::encode_request;
+use ombak::internals::message::generated::map_field::MapFieldType;
+use ombak::internals::message::generated::*;
+use ombak::internals::message::{Reply, Request};
 use serde_json::{Value as Json, json};
 
 use super::{Client, Failure, Outcome, dial};

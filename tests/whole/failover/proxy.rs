@@ -3,7 +3,7 @@
 use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
 
-use ombak::message::Reply;
+use ombak::internals::message::Reply;
 use tempfile::NamedTempFile;
 
 use super::cluster::Cluster;

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use ombak::message::generated::{DtValue, MapEntry};
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::{DtValue, MapEntry};
+use ombak::internals::message::{Reply, Request};
 use serde_json::json;
 
 use crate::clients::Outcome;

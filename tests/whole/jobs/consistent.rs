@@ -1,8 +1,8 @@
 //! Clients race to increment a key of a strongly consistent type, each by a get and a put.
 
 use fastrand::Rng;
-use ombak::message::generated::*;
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::*;
+use ombak::internals::message::{Reply, Request};
 
 use super::at_once;
 use crate::clients::Outcome;

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Instant;
 
-use ombak::message::Reply;
+use ombak::internals::message::Reply;
 
 use crate::clients::http::Http;
 use crate::clients::pbc::Pbc;

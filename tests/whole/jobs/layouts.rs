@@ -1,10 +1,10 @@
 //! Clients of both `MapOp` layouts send messages with only field 1 on new connections.
 
 use fastrand::Rng;
-use ombak::message::generated::map_field::MapFieldType;
-use ombak::message::generated::*;
-use ombak::message::map_op::MapOp;
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::map_field::MapFieldType;
+use ombak::internals::message::generated::*;
+use ombak::internals::message::map_op::MapOp;
+use ombak::internals::message::{Reply, Request};
 use prost::Message;
 
 use crate::clients::Outcome;

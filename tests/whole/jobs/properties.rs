@@ -1,8 +1,8 @@
 //! Changes a property of buckets and types that are in use. It has no effect on their values.
 
 use fastrand::Rng;
-use ombak::message::generated::*;
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::*;
+use ombak::internals::message::{Reply, Request};
 use serde_json::json;
 
 use crate::clients::http::{Http, JSON};

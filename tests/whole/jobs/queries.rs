@@ -4,9 +4,9 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 use fastrand::Rng;
-use ombak::message::generated::rpb_index_req::IndexQueryType;
-use ombak::message::generated::*;
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::rpb_index_req::IndexQueryType;
+use ombak::internals::message::generated::*;
+use ombak::internals::message::{Reply, Request};
 use serde_json::{Value as Json, json};
 
 use crate::clients::http::{Http, JSON};

@@ -1,8 +1,8 @@
 //! Drains a queue while adding to it, so that the embedded store cleans up the map between its reads and writes.
 
 use fastrand::Rng;
-use ombak::message::generated::{DtFetchReq, DtUpdateReq, RpbDelReq};
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::{DtFetchReq, DtUpdateReq, RpbDelReq};
+use ombak::internals::message::{Reply, Request};
 
 use crate::clients::Outcome;
 use crate::clients::pbc::{Pbc, some};

@@ -51,7 +51,7 @@ Examples:
   ombak bench put --keys 4000000 --pipeline 16 --each-once
   ombak bench get --keys 4000000 --filled --seconds 600 --series gets.csv
   ombak bench fsync --value-bytes 128 --dir /var/lib/ombak")]
-pub struct BenchArgs {
+pub(crate) struct BenchArgs {
     /// Workload to run
     #[arg(value_enum)]
     pub(super) workload: Workload,

@@ -28,7 +28,7 @@ use self::series::SeriesFile;
 use self::window::Window;
 use super::connection::Server;
 use super::{CliError, Outcome};
-use crate::admin::config::Effective;
+use crate::admin::config::Settings;
 use crate::api::pbc::client::{ClientError, Pipeline};
 use crate::support::telemetry::task::{Tasks, spawn_blocking};
 
@@ -41,7 +41,7 @@ const FILES_BESIDE_CONNECTIONS: u64 = 50;
 /// The pipeline depth while objects are stored before a run. It is large enough for requests to share fsyncs.
 const FILL_PIPELINE: u32 = 16;
 
-pub(crate) async fn run(args: &BenchArgs, effective: &Effective) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &BenchArgs, settings: &Settings) -> Result<Outcome, CliError> {
     check(args)?;
     let series = args.series.clone().map(SeriesFile::create).transpose()?;
     let progress = if args.json { ProgressBar::hidden() } else { progress_bar() };
@@ -54,7 +54,7 @@ pub(crate) async fn run(args: &BenchArgs, effective: &Effective) -> Result<Outco
             while_shown(&progress, &measured, appending).await?.map_err(ended)??;
             taken(args, &measured)
         }
-        _ => load_server(args, &args.server.server(effective).await?, &progress).await?,
+        _ => load_server(args, &args.server.server(settings).await?, &progress).await?,
     };
     progress.finish_and_clear();
     if let Some(series) = series {
@@ -334,8 +334,7 @@ mod tests {
             ("mixed --each-once", "--each-once: cannot be used with this workload"),
             ("put --elements 2", "--elements: applies only to the set and bigset workloads"),
         ] {
-            let refused =
-                run(&args(line), &Effective { config: Default::default(), origins: Vec::new() }).await.unwrap_err();
+            let refused = run(&args(line), &Settings::of_config(Default::default(), &[])).await.unwrap_err();
             assert_eq!((refused.to_string(), refused.exit_code()), (reason.to_owned(), 2), "{line}");
         }
         assert!(Cli::try_parse_from(["test", "put", "--each-once", "--seconds", "3"]).is_err());

@@ -288,7 +288,7 @@ impl<'a> Conversion<'a> {
 
     fn to_toml(&self) -> String {
         let (mut text, mut section) = ("# Converted from riak.conf.\n".to_owned(), String::new());
-        for (key, _) in Settings::key_docs() {
+        for (key, _) in crate::admin::config::key_docs() {
             let (Some(value), Some(sources)) = (self.values.get(key), self.sources.get(key)) else { continue };
             let in_section = key.strip_prefix(SECTION).map(|rest| &rest[1..]);
             let lines = format!("\n# {}\n{} = {value}\n", sources.join(", "), in_section.unwrap_or(key));

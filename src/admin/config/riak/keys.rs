@@ -1,6 +1,6 @@
 //! The keys of riak.conf that have a counterpart, and how their values carry over.
 
-use crate::admin::config::keys::all_key_docs;
+use crate::admin::config::keys::key_docs;
 
 /// How the value of Ombak's key follows from that of Riak's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,6 +93,6 @@ pub(in crate::admin::config) fn counterpart(key: &str) -> Option<(&'static str, 
             Some(start) => ours.replace("NAME", key.strip_prefix(start)?),
             None => (*riak == key).then(|| (*ours).to_owned())?,
         };
-        all_key_docs().find(|(known, _)| *known == ours).map(|(known, _)| (known, *rule))
+        key_docs().find(|(known, _)| *known == ours).map(|(known, _)| (known, *rule))
     })
 }

@@ -35,7 +35,7 @@ pub struct Admin {
     /// When the server was started.
     pub started: Instant,
     /// The front ends with their addresses, such as `Riak clients on 127.0.0.1:8087`.
-    pub doors: Vec<String>,
+    pub listeners: Vec<String>,
     /// The health and the metrics of the server.
     pub report: Report,
 }

@@ -8,7 +8,7 @@ use crate::domain::content::Content;
 use crate::domain::context::ObjectIdentity;
 use crate::domain::key::{BucketName, DEFAULT_TYPE, ObjectName};
 use crate::domain::object::PutCondition;
-use crate::engine::{DeleteRequest, PutRequest, ReadOptions, WriteOptions, generate_key};
+use crate::engine::{DeleteRequest, Guarantees, PutRequest, ReadOptions, WriteOptions, generate_key};
 use crate::support::receipt::Receipt;
 
 /// The bucket of the default type that holds the object.
@@ -35,9 +35,14 @@ impl Admin {
             options: write,
             return_view: false,
         };
-        self.engine.put(&name, put, None, receipt).await?;
+        // Without guarantees, no precondition can fail.
+        let guarantees = Guarantees::default();
+        _ = self.engine.put(&name, put, &guarantees, None, receipt).await?;
         let found = self.engine.get(&name, read, None, receipt).await?;
-        self.engine.delete(&name, DeleteRequest { context: None, rw: None, read, write }, receipt).await?;
+        _ = self
+            .engine
+            .delete(&name, DeleteRequest { context: None, rw: None, read, write }, &guarantees, receipt)
+            .await?;
         let is_read = found.siblings.iter().any(|(_, content)| content.value == value);
         if is_read { Ok(()) } else { Err(AdminError::NotReadBack) }
     }

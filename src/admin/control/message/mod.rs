@@ -66,7 +66,8 @@ pub enum ControlReply {
         uptime_ms: u64,
         /// The served protocols, each with its address.
         #[serde(default)]
-        doors: Vec<String>,
+        #[serde(rename = "doors")]
+        listeners: Vec<String>,
         /// The number of durable writes since its start.
         #[serde(default)]
         writes: u64,
@@ -203,14 +204,18 @@ pub(super) fn decode<T: for<'de> Deserialize<'de>>(line: &[u8]) -> Result<T, Str
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::control::Request;
+    use crate::admin::control::ControlRequest;
 
     /// The commands of 0.2.0 send these, and must work with a later server.
     #[test]
     fn released_requests_keep_their_bytes() {
         let lines = include_str!("../../../../tests/vectors/control_requests.jsonl").lines();
         for line in lines {
-            assert_eq!(encode(&decode::<Request>(line.as_bytes()).expect(line)).unwrap(), line.as_bytes(), "{line}");
+            assert_eq!(
+                encode(&decode::<ControlRequest>(line.as_bytes()).expect(line)).unwrap(),
+                line.as_bytes(),
+                "{line}"
+            );
         }
     }
 
@@ -227,7 +232,7 @@ mod tests {
             (r#"{"version":1,"body":{"request":"bucket_type_status","name":"a","force":1}}"#, "unknown field `force`"),
             (r#"{"version":1,"body":{"request":"bucket_type_status"}}"#, "missing field `name`"),
         ] {
-            let reason = decode::<Request>(line.as_bytes()).err().unwrap();
+            let reason = decode::<ControlRequest>(line.as_bytes()).err().unwrap();
             assert!(reason.contains(part), "{line}: {reason}");
         }
     }

@@ -110,16 +110,8 @@ pub(super) fn refusal_without_search(words: &SecurityWords) -> Option<Printed> {
     Some(Printed { is_refused: true, ..format!("{}\n", Refusal::UnknownPermission(name.to_owned())).into() })
 }
 
-/// Runs the commands of a file, one per line and quoted as in a shell. Either all take effect or none. If somebody else
-/// has changed users or permissions meanwhile, nothing changes.
-///
-/// # Errors
-/// When a line is malformed or refused, or the store fails. The error is one line of text.
-pub async fn administer_all(security: &Security, text: &str, by: &str) -> Result<(), String> {
-    administer_script(security, text, by).await.map(drop)
-}
-
-/// Does the same, and returns the warnings of the commands and of their result.
+/// Carries out the commands of a file as one change, and returns their warnings. If a line is malformed or refused, or
+/// somebody has changed users or permissions meanwhile, nothing changes. The error is one line of text.
 pub(crate) async fn administer_script(security: &Security, text: &str, by: &str) -> Result<Vec<String>, String> {
     let (before, draft) = (security.directory(), security.draft());
     let (mut commands, mut warnings) = (Vec::new(), Vec::new());
@@ -342,7 +334,7 @@ mod tests {
 
     async fn security() -> Security {
         let store = Arc::new(MemoryStore::new(ActorId(1)));
-        Security::load(store, Algorithm::Pbkdf2 { iterations: 1 }).await.unwrap()
+        Security::load(store, Algorithm::Pbkdf2 { iterations: 1 }, crate::security::TlsSupport::Mutual).await.unwrap()
     }
 
     #[tokio::test]
@@ -359,10 +351,10 @@ mod tests {
             ("add-user eve secret", "line 5: Invalid option \"secret\", options are of the form key=value"),
             ("serve", "line 5: Invalid command: see `ombak security serve --help`"),
         ] {
-            assert_eq!(administer_all(&security, &file(last), "a test").await, Err(reason.to_owned()));
+            assert_eq!(administer_script(&security, &file(last), "a test").await, Err(reason.to_owned()));
             assert_eq!(*security.directory(), Directory::default());
         }
-        administer_all(&security, &file("enable"), "a test").await.unwrap();
+        administer_script(&security, &file("enable"), "a test").await.unwrap();
         let directory = security.directory();
         let (_, bob) = directory.user("bob").unwrap();
         assert!(directory.enabled && bob.role.groups == ["staff"]);

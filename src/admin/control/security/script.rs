@@ -55,7 +55,7 @@ fn command(words: Vec<String>) -> Result<SecurityWords, String> {
             return Err(format!("the password in {file:?} is empty"));
         }
         if let Some(warning) = text_file::secret_warning(Path::new(&file), &secret) {
-            tracing::warn!(target: "ombak::control::security::script", "{warning}");
+            tracing::warn!("{warning}");
         }
         password = Some(format!("{PASSWORD}={}", *secret));
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use crate::backup::archive::Roles;
-use crate::support::door::Clients;
+use crate::support::net::Clients;
 
 /// A client that reconnected sooner could be routed to this server again. By default, HAProxy needs 6 s to react.
 const REROUTING_TIME: Duration = Duration::from_secs(8);
@@ -24,7 +24,7 @@ pub(in crate::admin::server) async fn disconnect_when_replaced(roles: &Roles, li
         }
         let connections: Vec<_> = listeners.iter().filter_map(Clients::take).collect();
         sleep(SHORT_CONNECTION_TIME).await;
-        tracing::info!(target: "ombak::server::archive", "closing client connections, because this server was replaced");
+        tracing::info!("closing client connections, because this server was replaced");
         connections.iter().for_each(|token| token.cancel());
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use self::config::{endpoint, interval, map_choice, storage_at};
-use super::error::StartError;
+use super::error::ServerError;
 use super::restore::{CASSANDRA_WRITES_MAX, block_bytes_max, settling_time};
 use super::stores::OpenStore;
 use crate::admin::config::{Settings, StoreKind, parse_history};
@@ -37,14 +37,14 @@ pub(super) struct Running {
 
 impl Running {
     /// Starts the role. A primary first checks whether it was replaced, so call this before anything writes to the store.
-    pub(super) async fn start(archives: Archives, settings: &Settings, store: &OpenStore) -> Result<Self, StartError> {
-        let (Archives { written, followed, origin }, extra) = (archives, &settings.extra);
+    pub(super) async fn start(archives: Archives, settings: &Settings, store: &OpenStore) -> Result<Self, ServerError> {
+        let (Archives { written, followed, origin }, config) = (archives, &settings.config);
         let shipper = written.as_ref().zip(store.shipped()).map(|(storage, (embedded, backlog))| {
             let options = ShipperOptions {
                 url: storage.url().to_owned(),
                 interval: interval(settings),
-                retention: Duration::from_millis(extra.archive_retention_ms),
-                base_interval: Duration::from_millis(extra.archive_base_interval_ms),
+                retention: Duration::from_millis(config.archive_retention_ms),
+                base_interval: Duration::from_millis(config.archive_base_interval_ms),
                 data_dir: settings.config.data_dir.clone(),
                 origin: origin.clone(),
             };
@@ -54,7 +54,6 @@ impl Running {
         for left in store.lineage.note_archive(written.as_ref()) {
             if !left.is_confirmed {
                 tracing::warn!(
-                    target: "ombak::server::archive",
                     url = left.name(),
                     "this server no longer writes to its former archive: see `ombak status`"
                 );
@@ -66,14 +65,14 @@ impl Running {
             left_archives,
             interval: interval(settings),
             origin,
-            preferred_history: parse_history(&extra.standby_of_history).ok(),
-            allows_empty_start: extra.archive_allow_empty_start,
-            is_partial_standby: extra.standby_without_atomix_maps,
+            preferred_history: parse_history(&config.standby_of_history).ok(),
+            allows_empty_start: config.archive_allow_empty_start,
+            is_partial_standby: config.standby_without_atomix_maps,
         };
         let replica = Replica::new(store.objects(), store.fence.clone(), store.lineage.clone(), shipper);
         let (roles, role) = Roles::new(replica, (written, followed), options, store.following.clone());
         let task = AbortOnDropHandle::new(task::spawn("the archive", role));
-        roles.check_before_writing().await.map_err(|error| StartError::Archive(error.to_string()))?;
+        roles.check_before_writing().await.map_err(|error| ServerError::Archive(error.to_string()))?;
         Ok(Self { roles, task })
     }
 
@@ -85,7 +84,7 @@ impl Running {
         (engine, maps, security): (&Engine, Option<&Maps>, &Security),
     ) {
         let (config, is_shared) = (&settings.config, settings.config.store == StoreKind::Cassandra);
-        if settings.extra.archive_url.is_empty() && settings.extra.standby_of_archive.is_empty() {
+        if settings.config.archive_url.is_empty() && settings.config.standby_of_archive.is_empty() {
             return;
         }
         let writes_max = if is_shared { CASSANDRA_WRITES_MAX } else { 1 };
@@ -111,7 +110,7 @@ impl Running {
         };
         if !is_finished {
             self.roles.report_unarchived_writes();
-            tracing::warn!(target: "ombak::server::archive", "the archive may lack the last writes until the next start");
+            tracing::warn!("the archive may lack the last writes until the next start");
         }
         // Otherwise the task would see the store or the runtime end, and report that as a failure.
         self.task.abort();

@@ -11,7 +11,7 @@ use super::config::{Archives, interval, map_choice};
 use crate::admin::config::{Config, Settings, StoreKind, parse_history};
 use crate::admin::control::answer_while_starting;
 use crate::admin::server::cassandra::slots;
-use crate::admin::server::error::StartError;
+use crate::admin::server::error::ServerError;
 use crate::admin::server::restore::{Purpose, Restore, settling_time};
 use crate::admin::server::stores::OpenStore;
 use crate::backup::archive::{ArchiveError, Choice, Content, Following, Overview, Plan, Storage};
@@ -46,7 +46,7 @@ impl<'a> Opening<'a> {
         &self,
         idleness: &Arc<Idleness>,
         is_embedded: bool,
-    ) -> Result<OpenStore, StartError> {
+    ) -> Result<OpenStore, ServerError> {
         let (config, open) = (&self.settings.config, || OpenStore::open(self.settings, idleness.clone(), true));
         if self.archives.is_empty() {
             return self.checked(open().await?, Content::Data).await;
@@ -62,19 +62,19 @@ impl<'a> Opening<'a> {
         }
         tokio::select! {
             biased;
-            filled = self.fill() => filled.map_err(StartError::Archive)?,
+            filled = self.fill() => filled.map_err(ServerError::Archive)?,
             never = answer_while_starting(&config.data_dir, || self.state(), is_embedded) => match never {},
         }
-        self.checked(open().await?, Content::Nothing { is_intended: self.settings.extra.archive_allow_empty_start })
+        self.checked(open().await?, Content::Nothing { is_intended: self.settings.config.archive_allow_empty_start })
             .await
     }
 
     /// Restores an empty store, or checks that it may stay empty.
     async fn fill(&self) -> Result<(), String> {
-        let (extra, origin) = (&self.settings.extra, &self.archives.origin);
+        let (config, origin) = (&self.settings.config, &self.archives.origin);
         let failed = |error| format!("the store is empty, and archive_restore_if_empty cannot restore it: {error}");
         let is_standby = self.archives.followed.is_some();
-        if let Some(storage) = self.archives.written.as_ref().filter(|_| extra.archive_restore_if_empty) {
+        if let Some(storage) = self.archives.written.as_ref().filter(|_| config.archive_restore_if_empty) {
             if !storage.is_missing().await {
                 let overview = self.retry(|| Overview::read(storage, origin)).await.map_err(failed)?;
                 if let Some(successor) = overview.promoted_successor().filter(|_| !is_standby) {
@@ -89,7 +89,7 @@ impl<'a> Opening<'a> {
                 if is_recovery {
                     return self.restore(storage, Choice::Recovery(origin), Purpose::Recovery).await.map_err(failed);
                 }
-            } else if !is_standby && !extra.archive_allow_empty_start {
+            } else if !is_standby && !config.archive_allow_empty_start {
                 return Err(failed(format!(
                     "{} does not contain an archive. Check that it is mounted. If this is a new database, start once \
                      with archive_allow_empty_start = true",
@@ -98,7 +98,7 @@ impl<'a> Opening<'a> {
             }
         }
         if let Some(storage) = &self.archives.followed {
-            let choice = Choice::Standby(parse_history(&extra.standby_of_history).ok());
+            let choice = Choice::Standby(parse_history(&config.standby_of_history).ok());
             let failed = |reason| format!("cannot become a standby of {}: {reason}", storage.url());
             return self.restore(storage, choice, Purpose::Standby).await.map_err(failed);
         }
@@ -106,14 +106,14 @@ impl<'a> Opening<'a> {
     }
 
     async fn check_empty_start(&self) -> Result<(), String> {
-        let (extra, Some(storage)) = (&self.settings.extra, &self.archives.written) else { return Ok(()) };
+        let (config, Some(storage)) = (&self.settings.config, &self.archives.written) else { return Ok(()) };
         let unreachable = |error| {
             format!(
                 "the data directory is empty, and the archive cannot be checked for this server's data: {error}. If \
                  this is a new database, start once with archive_allow_empty_start = true"
             )
         };
-        let overview = match extra.archive_allow_empty_start || storage.is_missing().await {
+        let overview = match config.archive_allow_empty_start || storage.is_missing().await {
             true => self.overview(Some(storage)).await,
             false => Some(self.retry(|| Overview::read(storage, &self.archives.origin)).await.map_err(unreachable)?),
         };
@@ -124,7 +124,7 @@ impl<'a> Opening<'a> {
                  {successor}. Set standby_of_archive to follow it. To start a new database, use another archive_url"
             ));
         }
-        match overview.used_history().filter(|_| !extra.archive_allow_empty_start) {
+        match overview.used_history().filter(|_| !config.archive_allow_empty_start) {
             None => Ok(()),
             Some(history) => Err(format!(
                 "the data directory is empty, but the archive has data, in {history}. Check that the data volume is \
@@ -146,7 +146,7 @@ impl<'a> Opening<'a> {
             match read().await {
                 Err(error) if error.may_pass() && Instant::now() < deadline => {
                     if !std::mem::replace(&mut has_waited, true) {
-                        tracing::warn!(target: "ombak::server::archive", %error, "waiting up to a minute for the archive");
+                        tracing::warn!(%error, "waiting up to a minute for the archive");
                     }
                     sleep(interval(self.settings).min(Duration::from_secs(1))).await;
                 }
@@ -158,13 +158,11 @@ impl<'a> Opening<'a> {
     /// Restores everything before the server listens: the base backup may lack the users who protect later writes.
     async fn restore(&self, storage: &Storage, choice: Choice<'_>, purpose: Purpose) -> Result<(), String> {
         let plan = self.retry(|| Plan::of(storage, choice, None)).await?;
-        tracing::info!(
-            target: "ombak::server::archive",
-            history = plan.history().name(), until = %plan.end_time(), base_bytes = plan.dump_bytes(),
+        tracing::info!(history = plan.history().name(), until = %plan.end_time(), base_bytes = plan.dump_bytes(),
             "the store is empty, and is being restored from the archive"
         );
         for warning in &plan.warnings {
-            tracing::warn!(target: "ombak::server::archive", "{warning}");
+            tracing::warn!("{warning}");
         }
         let [base, log] = self.progress.get_or_init(|| [ProgressBar::hidden(), ProgressBar::hidden()]);
         base.set_length(plan.dump_bytes());
@@ -178,7 +176,7 @@ impl<'a> Opening<'a> {
         // The new store has no other record of the time.
         wall_clock::resume(None, false, wall_clock::now().checked_sub(plan.end_time().age()));
         if let Some(names) = restored.left_out {
-            tracing::warn!(target: "ombak::server::archive", names, "Atomix maps are left out");
+            tracing::warn!(names, "Atomix maps are left out");
         }
         Ok(())
     }
@@ -189,10 +187,10 @@ impl<'a> Opening<'a> {
         format!("restoring from the archive: {bytes} of the base backup and {writes} later writes remain")
     }
 
-    async fn checked(&self, mut store: OpenStore, content: Content) -> Result<OpenStore, StartError> {
+    async fn checked(&self, mut store: OpenStore, content: Content) -> Result<OpenStore, ServerError> {
         if let Err(error) = self.check_role(&mut store, content).await {
             store.close().await;
-            return Err(StartError::Archive(error.to_string()));
+            return Err(ServerError::Archive(error.to_string()));
         }
         Ok(store)
     }
@@ -207,7 +205,7 @@ impl<'a> Opening<'a> {
                     "this store is a standby: start it with standby_of_archive, and then run `ombak promote`",
                 );
             }
-            if let Ok(wanted) = parse_history(&self.settings.extra.standby_of_history)
+            if let Ok(wanted) = parse_history(&self.settings.config.standby_of_history)
                 && wanted != history
                 && self.overview(followed.as_ref()).await.is_some_and(|it| it.are_unrelated(wanted, history))
             {
@@ -298,6 +296,6 @@ async fn log_progress(base: &ProgressBar, log: &ProgressBar) -> Infallible {
     loop {
         sleep(PROGRESS_INTERVAL).await;
         let (base_bytes_left, writes_left) = (remaining(base), remaining(log));
-        tracing::info!(target: "ombak::server::archive", base_bytes_left, writes_left, "restoring from the archive");
+        tracing::info!(base_bytes_left, writes_left, "restoring from the archive");
     }
 }

@@ -12,7 +12,7 @@ use super::exchange::Exchange;
 use super::problem::{Code, Problem};
 use super::request::Head;
 use super::response::{self, Response, set};
-use crate::support::door::Door;
+use crate::support::net::Protocol;
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::requests::RequestKind;
 
@@ -33,7 +33,7 @@ const HEADERS: [(&str, &str); 5] = [
     ("cache-control", "no-cache"),
 ];
 
-static KIND: LazyLock<RequestKind> = LazyLock::new(|| RequestKind::new(Door::Http.name(), "GET console"));
+static KIND: LazyLock<RequestKind> = LazyLock::new(|| RequestKind::new(Protocol::Http.name(), "GET console"));
 
 pub(super) struct Console;
 

@@ -29,7 +29,7 @@ use super::response::Response;
 use super::spelling::Spellings;
 use super::standby;
 use crate::engine::Engine;
-use crate::support::door::Door;
+use crate::support::net::Protocol;
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::requests::RequestKind;
 
@@ -40,7 +40,7 @@ const METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", "other"];
 
 /// The names of requests in metrics. There is a list for each method, with the names of routes and then `NOTHING`.
 static KINDS: LazyLock<Vec<Vec<RequestKind>>> = LazyLock::new(|| {
-    let kind = |method, route| RequestKind::new(Door::Http.name(), format!("{method} {route}"));
+    let kind = |method, route| RequestKind::new(Protocol::Http.name(), format!("{method} {route}"));
     let of_method = |method| Route::NAMES.into_iter().chain([NOTHING]).map(|route| kind(method, route)).collect();
     METHODS.into_iter().map(of_method).collect()
 });

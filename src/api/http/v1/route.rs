@@ -12,7 +12,7 @@ use crate::api::http::problem::Problem;
 use crate::api::http::request::Head;
 use crate::api::json::url_name;
 use crate::domain::key::{BucketName, ObjectName};
-use crate::support::door::Door;
+use crate::support::net::Protocol;
 use crate::support::telemetry::requests::RequestKind;
 
 /// The name of requests without an endpoint.
@@ -29,7 +29,7 @@ static ROUTER: LazyLock<Router<&'static str>> = LazyLock::new(|| {
 /// The names of requests in metrics: those of the endpoints, and then `NOTHING`.
 static KINDS: LazyLock<Vec<RequestKind>> = LazyLock::new(|| {
     let names = ENDPOINTS.iter().map(|endpoint| format!("{} {}", endpoint.method, endpoint.name));
-    names.chain([format!("other {NOTHING}")]).map(|name| RequestKind::new(Door::Http.name(), name)).collect()
+    names.chain([format!("other {NOTHING}")]).map(|name| RequestKind::new(Protocol::Http.name(), name)).collect()
 });
 
 pub(super) fn kind_of(action: Option<Action>) -> RequestKind {

@@ -8,7 +8,7 @@ use super::route::kind_of;
 use crate::api::http::response::Response;
 use crate::api::riak::search::may_see_index;
 use crate::search::Search;
-use crate::support::door::Door;
+use crate::support::net::Protocol;
 use crate::support::telemetry::health::Notice;
 use crate::support::telemetry::measure::{Measure, Value};
 use crate::support::telemetry::metrics;
@@ -18,9 +18,11 @@ pub(super) fn status(call: &Call<'_, '_>) -> Response {
     let checked = call.api.shared.report.health.check();
     // Otherwise an idle server would show the requests of the console.
     let own = [Action::Status, Action::Top].map(Some).map(kind_of);
-    let totals = totals(&[Door::Pbc, Door::Http, Door::Grpc].map(Door::name), &own);
-    let requests =
-        totals.doors.iter().map(|(door, (all, errors))| json!({ "door": door, "count": all, "errors": errors }));
+    let totals = totals(&[Protocol::Pbc, Protocol::Http, Protocol::Grpc].map(Protocol::name), &own);
+    let requests = totals
+        .protocols
+        .iter()
+        .map(|(protocol, (all, errors))| json!({ "door": protocol, "count": all, "errors": errors }));
     let latency = totals.times.up_to_seconds().into_iter();
     answer(&json!({
         "version": env!("CARGO_PKG_VERSION"),

@@ -3,15 +3,14 @@
 use bytes::Bytes;
 use prost::Message;
 
-use super::{Client, ClientError, encode_frame, unexpected};
-use crate::api::pbc::frame::Frame;
+use super::{Client, ClientError, unexpected};
 use crate::api::pbc::message::condition::{self, map_field};
 use crate::api::pbc::message::generated::dt_fetch_resp::DataType as WireType;
 use crate::api::pbc::message::generated::map_field::MapFieldType;
 use crate::api::pbc::message::generated::map_update::FlagOp;
 use crate::api::pbc::message::generated::{
     CounterOp, DtFetchReq, DtFetchResp, DtOp, DtUpdateReq, DtUpdateResp, DtValue, GSetOp, HllOp, MapEntry, MapUpdate,
-    SetOp, extended,
+    SetOp,
 };
 use crate::api::pbc::message::map_op::MapOp;
 use crate::api::pbc::message::{Reply, Request};
@@ -24,8 +23,6 @@ use crate::domain::datatype::{
 /// The reply to a fetch or an update.
 pub(crate) struct DataTypeReply {
     pub(crate) data_type: DataType,
-    /// The key, if the server has generated it.
-    pub(crate) key: Option<Bytes>,
     pub(crate) value: Option<Value>,
     pub(crate) context: Option<Bytes>,
 }
@@ -46,7 +43,7 @@ impl Client {
             Err(_) => return Err(ClientError::UnknownNumber { what: "data type", number: reply.r#type }),
         };
         let value = reply.value.map(|value| value_of(data_type, value)).transpose()?;
-        Ok(DataTypeReply { data_type, key: None, value, context: reply.context })
+        Ok(DataTypeReply { data_type, value, context: reply.context })
     }
 
     /// Updates a data type. `operation` replaces the one in the request. Without one, this deletes the object.
@@ -62,26 +59,23 @@ impl Client {
         // A server that ignores conditions also ignores `conditional_op`, so it cannot apply the update.
         let op = operation.map(op_of);
         let (op, conditional_op) = if conditions.is_empty() { (op, None) } else { (None, op) };
-        let request = Request::DtUpdate(Box::new(DtUpdateReq { op, ..request }));
-        // In protobuf, concatenating two messages merges their fields.
-        let extension = extended::DtUpdateReq {
+        let request = DtUpdateReq {
+            op,
             idempotency_key: idempotency_key.cloned(),
             released_layout: matches!(operation, Some(Operation::Map(_))).then_some(true),
             require: conditions.iter().map(condition::encode).collect(),
             conditional_op,
             conditional_delete: operation.is_none().then_some(true),
-            ..Default::default()
+            ..request
         };
-        let payload = [&request.encode()[..], &extension.encode_to_vec()].concat().into();
-        self.send_frames(&encode_frame(Frame { code: request.code().number(), payload })?).await?;
-        let reply = match self.receive().await? {
+        let reply = match self.call(&Request::DtUpdate(Box::new(request))).await? {
             Reply::DtUpdate(reply) => reply,
             reply => return Err(unexpected(reply)),
         };
-        let DtUpdateResp { key, context, counter_value, set_value, map_value, hll_value, gset_value } = *reply;
+        let DtUpdateResp { key: _, context, counter_value, set_value, map_value, hll_value, gset_value } = *reply;
         let value = DtValue { counter_value, set_value, map_value, hll_value, gset_value };
         let value = if return_body { Some(value_of(data_type, value)?) } else { None };
-        Ok(DataTypeReply { data_type, key, value, context })
+        Ok(DataTypeReply { data_type, value, context })
     }
 }
 

@@ -5,7 +5,6 @@
 
 mod datatype;
 mod listing;
-mod operation;
 mod pipeline;
 mod protocol;
 mod search_catalog;
@@ -26,25 +25,18 @@ use zeroize::Zeroizing;
 
 use crate::api::pbc::frame::{Frame, FrameCodec, FrameError};
 use crate::api::pbc::message::generated::RpbAuthReq;
-use crate::api::pbc::message::generated::extended::{RpbBucketProps, RpbGetBucketResp};
-use crate::api::pbc::message::payload::decode_optional;
+use crate::api::pbc::message::generated::RpbBucketProps;
 use crate::api::pbc::message::{MessageError, Reply};
 use crate::support::tls::{Protocols, TlsClient, TlsError, TlsStream};
 
-pub use crate::api::pbc::message::Request;
-pub use crate::api::pbc::message::generated::{
+pub(crate) use crate::api::pbc::message::Request;
+pub(crate) use crate::api::pbc::message::generated::{
     DtFetchReq, DtUpdateReq, RpbContent, RpbDelReq, RpbGetReq, RpbGetResp, RpbLink, RpbPair, RpbPutReq, RpbPutResp,
 };
-pub use crate::domain::cell::FieldKind;
 pub(crate) use datatype::{DataTypeReply, data_type_update, opaque_value};
 pub(crate) use listing::{IndexQuery, Listing};
-pub use operation::{
-    Datatype, Fetched, Field, FieldOperation, FieldValue, MapOperation, Operation, SetOperation, Updated, Value,
-    update_request,
-};
-pub use pipeline::{Pipeline, Received};
+pub(crate) use pipeline::{Pipeline, Received};
 pub(crate) use protocol::Protocol;
-pub use stream::ReplyStream;
 
 /// The largest length of a frame in the protocol. Memory grows only with the bytes that have arrived.
 pub(crate) const FRAME_SIZE_BYTES_MAX: usize = 0x7FFF_FFFB;
@@ -81,7 +73,7 @@ impl std::fmt::Debug for Login {
 
 /// A connection to a server.
 #[derive(Debug)]
-pub struct Client {
+pub(crate) struct Client {
     address: String,
     stream: Either<TcpStream, TlsStream<TcpStream>>,
     codec: FrameCodec,
@@ -198,7 +190,7 @@ impl Client {
     }
 
     /// Connects to HOST:PORT, without TLS.
-    pub async fn connect(address: &str) -> Result<Self, ClientError> {
+    pub(crate) async fn connect(address: &str) -> Result<Self, ClientError> {
         let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
         let stream = match connected.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             Ok(stream) => stream,
@@ -223,7 +215,7 @@ impl Client {
     }
 
     /// Sends a request and waits for its only reply. An error reply becomes [`ClientError::Refused`].
-    pub async fn call(&mut self, request: &Request) -> Result<Reply, ClientError> {
+    pub(crate) async fn call(&mut self, request: &Request) -> Result<Reply, ClientError> {
         self.send(request).await?;
         self.receive().await
     }
@@ -236,7 +228,7 @@ impl Client {
     }
 
     /// Reads an object. If it does not exist, the reply has neither content nor vclock.
-    pub async fn get(&mut self, request: RpbGetReq) -> Result<RpbGetResp, ClientError> {
+    pub(crate) async fn get(&mut self, request: RpbGetReq) -> Result<RpbGetResp, ClientError> {
         self.send(&Request::Get(request)).await?;
         self.receive_get().await
     }
@@ -250,7 +242,7 @@ impl Client {
     }
 
     /// Stores an object.
-    pub async fn put(&mut self, request: RpbPutReq) -> Result<RpbPutResp, ClientError> {
+    pub(crate) async fn put(&mut self, request: RpbPutReq) -> Result<RpbPutResp, ClientError> {
         match self.call(&Request::Put(Box::new(request))).await? {
             Reply::Put(reply) => Ok(reply),
             reply => Err(unexpected(reply)),
@@ -258,7 +250,7 @@ impl Client {
     }
 
     /// Deletes an object. It is no error if it does not exist.
-    pub async fn delete(&mut self, request: RpbDelReq) -> Result<(), ClientError> {
+    pub(crate) async fn delete(&mut self, request: RpbDelReq) -> Result<(), ClientError> {
         match self.call(&Request::Delete(request)).await? {
             Reply::Delete => Ok(()),
             reply => Err(unexpected(reply)),
@@ -267,10 +259,8 @@ impl Client {
 
     /// Sends a request for the properties of a bucket or of a type.
     pub(crate) async fn props(&mut self, request: &Request) -> Result<RpbBucketProps, ClientError> {
-        self.send(request).await?;
-        let frame = self.receive_frame().await?;
-        match decoded(&frame)? {
-            reply @ Reply::Bucket(_) => Ok(decode_optional::<RpbGetBucketResp>(reply.code(), frame.payload)?.props),
+        match self.call(request).await? {
+            Reply::Bucket(reply) => Ok(reply.props),
             reply => Err(unexpected(reply)),
         }
     }

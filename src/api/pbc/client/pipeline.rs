@@ -15,7 +15,7 @@ const READ_BYTES: usize = 16 * 1024;
 
 /// A connection with several requests in flight. Each request must have exactly one reply.
 #[derive(Debug)]
-pub struct Pipeline {
+pub(crate) struct Pipeline {
     client: Client,
     unsent: Vec<u8>,
     queued: VecDeque<Queued>,
@@ -31,7 +31,7 @@ struct Queued {
 
 /// Replies to requests whose latency counts from the same time.
 #[derive(Debug)]
-pub struct Received {
+pub(crate) struct Received {
     /// The latency of the requests.
     pub latency: Duration,
     /// The number of replies.
@@ -42,12 +42,12 @@ pub struct Received {
 
 impl Pipeline {
     /// Uses a connection.
-    pub fn new(client: Client) -> Self {
+    pub(crate) fn new(client: Client) -> Self {
         Self { client, unsent: Vec::new(), queued: VecDeque::new(), in_flight: 0 }
     }
 
     /// The number of requests without replies.
-    pub fn in_flight(&self) -> usize {
+    pub(crate) fn in_flight(&self) -> usize {
         self.in_flight
     }
 
@@ -55,7 +55,7 @@ impl Pipeline {
     /// [`encode_request`]. Its latency counts from `since`.
     ///
     /// [`encode_request`]: super::encode_request
-    pub fn queue(&mut self, since: Instant, write: impl FnOnce(&mut Vec<u8>)) {
+    pub(crate) fn queue(&mut self, since: Instant, write: impl FnOnce(&mut Vec<u8>)) {
         write(&mut self.unsent);
         self.in_flight += 1;
         match self.queued.back_mut() {
@@ -65,14 +65,14 @@ impl Pipeline {
     }
 
     /// Sends the queued requests.
-    pub async fn flush(&mut self) -> Result<(), ClientError> {
+    pub(crate) async fn flush(&mut self) -> Result<(), ClientError> {
         let sent = self.client.stream.write_all(&self.unsent).await;
         self.unsent.clear();
         sent.map_err(|cause| self.client.broken(cause))
     }
 
     /// Returns the next replies that have arrived, without waiting.
-    pub fn take_received(&mut self, now: Instant) -> Result<Option<Received>, ClientError> {
+    pub(crate) fn take_received(&mut self, now: Instant) -> Result<Option<Received>, ClientError> {
         let Some(queued) = self.queued.front_mut() else { return Ok(None) };
         let latency = now - queued.since;
         let mut replies = 0;
@@ -103,7 +103,7 @@ impl Pipeline {
     }
 
     /// Waits for more bytes.
-    pub async fn wait(&mut self) -> Result<(), ClientError> {
+    pub(crate) async fn wait(&mut self) -> Result<(), ClientError> {
         self.client.received.reserve(READ_BYTES);
         let read = self.client.stream.read_buf(&mut self.client.received).await;
         if read.map_err(|cause| self.client.broken(cause))? == 0 {

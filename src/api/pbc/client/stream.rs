@@ -5,14 +5,14 @@ use crate::api::pbc::message::{Reply, Request};
 
 /// The parts of a reply. All of them must be read before the client sends another request.
 #[derive(Debug)]
-pub struct ReplyStream<'a> {
+pub(crate) struct ReplyStream<'a> {
     client: &'a mut Client,
     ended: bool,
 }
 
 impl Client {
     /// Sends a request whose reply is a stream, such as a listing of keys.
-    pub async fn call_stream(&mut self, request: &Request) -> Result<ReplyStream<'_>, ClientError> {
+    pub(crate) async fn call_stream(&mut self, request: &Request) -> Result<ReplyStream<'_>, ClientError> {
         self.send(request).await?;
         Ok(ReplyStream { client: self, ended: false })
     }
@@ -20,7 +20,7 @@ impl Client {
 
 impl ReplyStream<'_> {
     /// The next part. It is `None` after the last one, and after an error.
-    pub async fn next(&mut self) -> Result<Option<Reply>, ClientError> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Reply>, ClientError> {
         if self.ended {
             return Ok(None);
         }

@@ -7,7 +7,7 @@ use tokio::task::JoinHandle;
 use tokio_util::codec::Encoder;
 
 use crate::api::pbc::frame::{Frame, FrameCodec};
-
+use crate::api::pbc::message::code::Code;
 use crate::api::pbc::message::{Reply, Request};
 
 /// Answers each request of one connection with the next of these byte strings, and then closes it. Returns the
@@ -22,7 +22,9 @@ pub(super) async fn serve(answers: Vec<Vec<u8>>) -> (String, JoinHandle<Vec<Requ
             let length = stream.read_u32().await.unwrap() as usize;
             let mut request = vec![0; length];
             stream.read_exact(&mut request).await.unwrap();
-            requests.push(Request::decode(request[0], Bytes::from(request).slice(1..)).unwrap());
+            requests.push(
+                Request::decode(Code::from_number(request[0]).unwrap(), &Bytes::from(request).slice(1..)).unwrap(),
+            );
             stream.write_all(&answer).await.unwrap();
         }
         requests

@@ -196,27 +196,6 @@ codes! {
 }
 
 impl Code {
-    /// Whether this is a request that only reads. Such a request may be carried out twice.
-    pub const fn is_read(self) -> bool {
-        matches!(
-            self,
-            Code::RpbPingReq
-                | Code::RpbGetClientIdReq
-                | Code::RpbGetServerInfoReq
-                | Code::RpbGetReq
-                | Code::RpbListBucketsReq
-                | Code::RpbListKeysReq
-                | Code::RpbGetBucketReq
-                | Code::RpbMapRedReq
-                | Code::RpbIndexReq
-                | Code::RpbGetBucketTypeReq
-                | Code::RpbGetBucketKeyPreflistReq
-                | Code::RpbCSBucketReq
-                | Code::RpbCounterGetReq
-                | Code::DtFetchReq
-        )
-    }
-
     /// Whether this is a code of Riak Search.
     pub(crate) const fn is_of_search(self) -> bool {
         matches!(self.number(), 27 | 28 | 54..=60)

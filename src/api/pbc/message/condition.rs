@@ -1,7 +1,7 @@
 //! Converts between `DtCondition` and the domain's conditions.
 
+use super::generated::DtCondition;
 use super::generated::MapField;
-use super::generated::extended::DtCondition;
 use super::generated::map_field::MapFieldType;
 use super::map_op::{field_kind, field_type};
 use crate::domain::cell::{FieldKind, FieldName};

@@ -3,8 +3,7 @@
 //! Must not know: sessions, services, or what a request does.
 #![deny(clippy::indexing_slicing)]
 
-mod client_request;
-pub mod code;
+pub(crate) mod code;
 pub(crate) mod condition;
 mod elements;
 mod error;
@@ -17,14 +16,14 @@ mod request;
 pub(crate) mod search;
 pub(crate) mod text;
 mod update;
-pub mod value;
+pub(crate) mod value;
 
-pub use self::client_request::Request;
 pub(crate) use self::elements::{count_elements, has_more_members};
-pub use self::error::{MalformedReason, MessageError};
+pub(crate) use self::error::MessageError;
 pub use self::reply::Reply;
-pub use self::request::Place;
-pub(crate) use self::request::{DecodedRequest, decode_login};
+pub(crate) use self::request::Place;
+pub use self::request::Request;
+pub(crate) use self::request::decode_login;
 
 /// A client that sets this id accepts the data of a standby or a former primary. Such a server responds with an error,
 /// and serves the connection from then on.

@@ -53,7 +53,7 @@ pub enum Reply {
     DtFetch(Box<DtFetchResp>),
     /// Code 83.
     DtUpdate(Box<DtUpdateResp>),
-    /// A reply that is encoded already: code 81 or 83 with a value, or code 20 with the properties of Riak 3.4.
+    /// A reply that is encoded already, such as the value of a data type.
     Value(EncodedReply),
     /// Code 254: the client has logged in.
     Auth,
@@ -62,16 +62,6 @@ pub enum Reply {
 }
 
 impl Reply {
-    /// The reply with the properties of a bucket or a bucket type. Programs match on [`Reply::Bucket`], so that variant
-    /// is used whenever its public type can represent the properties.
-    pub(crate) fn bucket(props: extended::RpbBucketProps) -> Self {
-        let payload = encode(&extended::RpbGetBucketResp { props });
-        match Self::decode(Code::RpbGetBucketResp.number(), payload.clone()) {
-            Ok(reply) if reply.encode() == payload => reply,
-            _ => Self::Value(EncodedReply::whole(Code::RpbGetBucketResp, payload)),
-        }
-    }
-
     /// The text, if this is an error.
     pub(crate) fn error_text(&self) -> Option<Bytes> {
         if let Self::Error(error) = self { Some(error.errmsg.clone()) } else { None }

@@ -1,25 +1,28 @@
-//! Decodes a frame into the request that the server executes.
+//! The requests that Ombak serves, and their encoding.
 
 use bytes::Bytes;
 
 use super::code::{Code, Direction};
 use super::error::MessageError;
 use super::generated::*;
-use super::payload::{decode_optional, decode_required};
+use super::payload::{decode_optional, decode_required, encode};
 use super::update;
 
-/// Every request that the server accepts from a logged-in client, with all of its fields.
+/// A request that Ombak serves.
 ///
 /// Fields of type `bytes` are slices of the frame. Large messages are boxed, because a request is moved several times.
-pub(crate) enum DecodedRequest {
+#[derive(Clone, Debug, PartialEq)]
+pub enum Request {
     Ping,
     GetClientId,
     SetClientId(RpbSetClientIdReq),
     GetServerInfo,
     StartTls,
+    /// The server decodes this only during a login, with [`decode_login`].
+    Auth(RpbAuthReq),
 
     DtFetch(DtFetchReq),
-    DtUpdate(Box<extended::DtUpdateReq>),
+    DtUpdate(Box<DtUpdateReq>),
     CounterGet(RpbCounterGetReq),
     CounterUpdate(RpbCounterUpdateReq),
 
@@ -33,10 +36,10 @@ pub(crate) enum DecodedRequest {
     CsBucket(Box<RpbCsBucketReq>),
 
     GetBucket(RpbGetBucketReq),
-    SetBucket(Box<extended::RpbSetBucketReq>),
+    SetBucket(Box<RpbSetBucketReq>),
     ResetBucket(RpbResetBucketReq),
     GetBucketType(RpbGetBucketTypeReq),
-    SetBucketType(Box<extended::RpbSetBucketTypeReq>),
+    SetBucketType(Box<RpbSetBucketTypeReq>),
     Preflist(RpbGetBucketKeyPreflistReq),
 
     Search(Box<RpbSearchQueryReq>),
@@ -49,7 +52,7 @@ pub(crate) enum DecodedRequest {
 
 /// The names in a request. Each is `None` if the request does not have it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Place<'a> {
+pub(crate) struct Place<'a> {
     /// The bucket type. `None` means the default type.
     pub bucket_type: Option<&'a Bytes>,
     /// The bucket.
@@ -58,10 +61,10 @@ pub struct Place<'a> {
     pub key: Option<&'a Bytes>,
 }
 
-impl DecodedRequest {
+impl Request {
     /// Decodes a payload. As in Riak, required fields may be missing, so the handlers check for them. The payload of a
     /// request without fields is ignored.
-    pub(crate) fn decode(code: Code, payload: &Bytes) -> Result<Self, MessageError> {
+    pub fn decode(code: Code, payload: &Bytes) -> Result<Self, MessageError> {
         // If a fast decoder fails, the generated one names the malformed field.
         match code {
             Code::DtFetchReq
@@ -121,6 +124,75 @@ impl DecodedRequest {
         })
     }
 
+    /// The message code of this request.
+    pub fn code(&self) -> Code {
+        match self {
+            Self::Ping => Code::RpbPingReq,
+            Self::GetClientId => Code::RpbGetClientIdReq,
+            Self::SetClientId(_) => Code::RpbSetClientIdReq,
+            Self::GetServerInfo => Code::RpbGetServerInfoReq,
+            Self::Get(_) => Code::RpbGetReq,
+            Self::Put(_) => Code::RpbPutReq,
+            Self::Delete(_) => Code::RpbDelReq,
+            Self::ListBuckets(_) => Code::RpbListBucketsReq,
+            Self::ListKeys(_) => Code::RpbListKeysReq,
+            Self::GetBucket(_) => Code::RpbGetBucketReq,
+            Self::SetBucket(_) => Code::RpbSetBucketReq,
+            Self::MapReduce(_) => Code::RpbMapRedReq,
+            Self::Index(_) => Code::RpbIndexReq,
+            Self::ResetBucket(_) => Code::RpbResetBucketReq,
+            Self::GetBucketType(_) => Code::RpbGetBucketTypeReq,
+            Self::SetBucketType(_) => Code::RpbSetBucketTypeReq,
+            Self::Preflist(_) => Code::RpbGetBucketKeyPreflistReq,
+            Self::CsBucket(_) => Code::RpbCSBucketReq,
+            Self::CounterUpdate(_) => Code::RpbCounterUpdateReq,
+            Self::CounterGet(_) => Code::RpbCounterGetReq,
+            Self::DtFetch(_) => Code::DtFetchReq,
+            Self::DtUpdate(_) => Code::DtUpdateReq,
+            Self::Search(_) => Code::RpbSearchQueryReq,
+            Self::GetSearchIndex(_) => Code::RpbYokozunaIndexGetReq,
+            Self::PutSearchIndex(_) => Code::RpbYokozunaIndexPutReq,
+            Self::DeleteSearchIndex(_) => Code::RpbYokozunaIndexDeleteReq,
+            Self::GetSchema(_) => Code::RpbYokozunaSchemaGetReq,
+            Self::PutSchema(_) => Code::RpbYokozunaSchemaPutReq,
+            Self::Auth(_) => Code::RpbAuthReq,
+            Self::StartTls => Code::RpbStartTls,
+        }
+    }
+
+    /// Encodes the payload, without the code.
+    pub fn encode(&self) -> Bytes {
+        match self {
+            Self::Ping | Self::GetClientId | Self::GetServerInfo | Self::StartTls => Bytes::new(),
+            Self::SetClientId(message) => encode(message),
+            Self::Get(message) => encode(message),
+            Self::Put(message) => encode(message),
+            Self::Delete(message) => encode(message),
+            Self::ListBuckets(message) => encode(message),
+            Self::ListKeys(message) => encode(message),
+            Self::GetBucket(message) => encode(message),
+            Self::SetBucket(message) => encode(message),
+            Self::MapReduce(message) => encode(message),
+            Self::Index(message) => encode(message),
+            Self::ResetBucket(message) => encode(message),
+            Self::GetBucketType(message) => encode(message),
+            Self::SetBucketType(message) => encode(message),
+            Self::Preflist(message) => encode(message),
+            Self::CsBucket(message) => encode(message),
+            Self::CounterUpdate(message) => encode(message),
+            Self::CounterGet(message) => encode(message),
+            Self::DtFetch(message) => encode(message),
+            Self::DtUpdate(message) => encode(message),
+            Self::Search(message) => encode(message),
+            Self::GetSearchIndex(message) => encode(message),
+            Self::PutSearchIndex(message) => encode(message),
+            Self::DeleteSearchIndex(message) => encode(message),
+            Self::GetSchema(message) => encode(message),
+            Self::PutSchema(message) => encode(message),
+            Self::Auth(message) => encode(message),
+        }
+    }
+
     /// The bucket type, bucket and key that the request names.
     pub(crate) fn place(&self) -> Place<'_> {
         let (bucket_type, bucket, key) = match self {
@@ -146,6 +218,7 @@ impl DecodedRequest {
             | Self::SetClientId(_)
             | Self::GetServerInfo
             | Self::StartTls
+            | Self::Auth(_)
             | Self::MapReduce(_)
             | Self::Search(_)
             | Self::GetSearchIndex(_)

@@ -2,9 +2,15 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::code::{Code, Direction};
+use super::error::MalformedReason;
 use super::generated::*;
 use super::map_op::MapOp;
 use super::*;
+
+fn decode_request(number: u8, payload: Bytes) -> Result<Request, MessageError> {
+    let code = Code::from_number(number).filter(|code| code.is_served());
+    Request::decode(code.ok_or(MessageError::UnknownCode { code: number })?, &payload)
+}
 
 fn encoded_request(request: &Request) -> Vec<u8> {
     [&[request.code().number()][..], &request.encode()].concat()
@@ -121,7 +127,7 @@ fn replies() -> Vec<Reply> {
 fn requests_round_trip() {
     for request in requests() {
         let number = request.code().number();
-        assert_eq!(Request::decode(number, request.encode()), Ok(request));
+        assert_eq!(decode_request(number, request.encode()), Ok(request));
     }
 }
 
@@ -139,7 +145,7 @@ fn every_code_is_answered_as_the_table_says() {
     let requests: Vec<Code> = requests().iter().map(Request::code).collect();
     for number in 0..=u8::MAX {
         let code = Code::from_number(number).filter(|code| code.is_served());
-        match (code, Request::decode(number, payload.clone())) {
+        match (code, decode_request(number, payload.clone())) {
             (None, Err(MessageError::UnknownCode { code })) => assert_eq!(code, number),
             (Some(code), Err(MessageError::NotARequest { code: found })) => {
                 assert_eq!(code.direction(), Direction::Reply);
@@ -161,7 +167,7 @@ fn codes_with_a_meaning_elsewhere_are_unknown_here() {
     for number in [0, 27, 42, 54, 70, 71, 90, 104, 128, 200, 253, 254] {
         for payload in [&b""[..], b"\x0a\x20ab"] {
             assert_eq!(
-                Request::decode(number, Bytes::from_static(payload)),
+                decode_request(number, Bytes::from_static(payload)),
                 Err(MessageError::UnknownCode { code: number })
             );
         }
@@ -174,7 +180,7 @@ fn replies_are_no_requests_and_requests_no_replies() {
     let goes_one_way = |code: Code| code.direction() != Direction::Either;
     for reply in replies().into_iter().filter(|reply| goes_one_way(reply.code())) {
         let number = reply.code().number();
-        assert!(Request::decode(number, reply.encode()).is_err());
+        assert!(decode_request(number, reply.encode()).is_err());
     }
     for request in requests().into_iter().filter(|request| goes_one_way(request.code())) {
         let number = request.code().number();
@@ -188,7 +194,7 @@ fn an_empty_payload_is_malformed_where_fields_are_required() {
     for request in requests() {
         let code = request.code().number();
         let without_fields = request.encode().is_empty();
-        let result = Request::decode(code, Bytes::new());
+        let result = decode_request(code, Bytes::new());
         if without_fields {
             assert_eq!(result, Ok(request));
         } else if code == 15 {
@@ -204,7 +210,7 @@ fn an_empty_payload_is_malformed_where_fields_are_required() {
 #[test]
 fn a_payload_that_is_not_expected_is_ignored() {
     for code in [1, 3, 7, 255] {
-        let result = Request::decode(code, Bytes::from_static(b"\x0a\x20ab"));
+        let result = decode_request(code, Bytes::from_static(b"\x0a\x20ab"));
         assert!(result.is_ok(), "code {code}");
     }
 }
@@ -215,7 +221,7 @@ fn broken_payloads_are_malformed() {
     for request in requests().iter().filter(|request| !request.encode().is_empty()) {
         let code = request.code().number();
         for text in broken {
-            let result = Request::decode(code, hex(text).into());
+            let result = decode_request(code, hex(text).into());
             assert!(
                 matches!(result, Err(MessageError::Malformed { code: found, .. }) if found == code),
                 "code {code}, {text}: {result:?}"
@@ -229,7 +235,7 @@ fn cut_payloads_never_panic() {
     for request in requests() {
         let whole = request.encode();
         for cut in 0..whole.len() {
-            let _: Result<_, _> = Request::decode(request.code().number(), whole.slice(..cut));
+            let _: Result<_, _> = decode_request(request.code().number(), whole.slice(..cut));
         }
     }
     for reply in replies() {
@@ -244,13 +250,13 @@ proptest::proptest! {
     #[test]
     fn no_bytes_panic(code: u8, payload: Vec<u8>) {
         let payload = Bytes::from(payload);
-        let _: Result<_, _> = Request::decode(code, payload.clone());
+        let _: Result<_, _> = decode_request(code, payload.clone());
         let _: Result<_, _> = Reply::decode(code, payload);
     }
 }
 
 fn decode_get(text: &str) -> Result<RpbGetReq, MessageError> {
-    match Request::decode(9, hex(text).into())? {
+    match decode_request(9, hex(text).into())? {
         Request::Get(message) => Ok(message),
         other => panic!("{other:?}"),
     }
@@ -303,7 +309,7 @@ fn a_missing_required_field_is_seen() {
 fn bytes_fields_are_slices_of_the_payload() {
     let payload: Bytes = hex("0a0162 12016b 2203 0a0176").into();
     let inside = payload.as_ptr_range();
-    let Ok(Request::Put(put)) = Request::decode(11, payload) else {
+    let Ok(Request::Put(put)) = decode_request(11, payload) else {
         panic!("a put");
     };
     assert!(inside.contains(&put.content.expect("content").value.as_ptr()));
@@ -375,7 +381,7 @@ fn golden_requests() {
     ] {
         assert_eq!(encoded_request(&request), hex(text), "{request:?}");
         let payload = Bytes::from(hex(text)).slice(1..);
-        assert_eq!(Request::decode(request.code().number(), payload), Ok(request));
+        assert_eq!(decode_request(request.code().number(), payload), Ok(request));
     }
 }
 

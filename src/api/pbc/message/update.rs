@@ -5,7 +5,7 @@ use bytes::Bytes;
 use prost::{DecodeError, Message};
 
 use super::fields::Field;
-use super::generated::extended::DtUpdateReq;
+use super::generated::DtUpdateReq;
 use super::generated::{DtFetchReq, DtOp};
 use super::map_op::merge_set;
 

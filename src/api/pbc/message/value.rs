@@ -11,11 +11,11 @@ use super::generated::{DtFetchResp, DtUpdateResp};
 
 /// The value is larger than a reply may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ValueTooLarge;
+pub(crate) struct ValueTooLarge;
 
 /// The message that will contain the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ValueReply {
+pub(crate) enum ValueReply {
     /// `DtFetchResp`, which has the value in a nested message.
     Fetch,
     /// `DtUpdateResp`, which has the fields of the value itself.
@@ -54,7 +54,7 @@ const EXACT_FROM_BYTES: usize = 1024 * 1024;
 /// Encodes a value part by part. A map field has a begin and an end. Every other part belongs to the innermost open
 /// field, or to the value itself if none is open.
 #[derive(Debug)]
-pub struct ValueEncoder {
+pub(crate) struct ValueEncoder {
     reply: ValueReply,
     size_bytes_max: usize,
     encoded: Vec<u8>,
@@ -64,7 +64,7 @@ pub struct ValueEncoder {
 
 impl ValueEncoder {
     /// An encoder for values of up to `size_bytes_max` bytes.
-    pub fn new(reply: ValueReply, size_bytes_max: usize) -> Self {
+    pub(crate) fn new(reply: ValueReply, size_bytes_max: usize) -> Self {
         Self { reply, size_bytes_max, encoded: Vec::new(), entries: SmallVec::new() }
     }
 
@@ -72,7 +72,7 @@ impl ValueEncoder {
     ///
     /// # Errors
     /// When the value is too large for the reply.
-    pub fn counter(&mut self, value: i64) -> Result<(), ValueTooLarge> {
+    pub(crate) fn counter(&mut self, value: i64) -> Result<(), ValueTooLarge> {
         let number = self.number(|numbers| numbers.counter, ENTRY_COUNTER);
         prost::encoding::sint64::encode(number, &value, &mut self.encoded);
         self.check_size()
@@ -82,7 +82,7 @@ impl ValueEncoder {
     ///
     /// # Errors
     /// When the value is too large for the reply.
-    pub fn set_member(&mut self, member: &[u8]) -> Result<(), ValueTooLarge> {
+    pub(crate) fn set_member(&mut self, member: &[u8]) -> Result<(), ValueTooLarge> {
         let number = self.number(|numbers| numbers.set, ENTRY_SET);
         self.bytes(number, member)
     }
@@ -91,7 +91,7 @@ impl ValueEncoder {
     ///
     /// # Errors
     /// When the value is too large for the reply.
-    pub fn gset_member(&mut self, member: &[u8]) -> Result<(), ValueTooLarge> {
+    pub(crate) fn gset_member(&mut self, member: &[u8]) -> Result<(), ValueTooLarge> {
         let number = self.top().gset;
         self.bytes(number, member)
     }
@@ -100,7 +100,7 @@ impl ValueEncoder {
     ///
     /// # Errors
     /// When the value is too large for the reply.
-    pub fn hll(&mut self, estimate: u64) -> Result<(), ValueTooLarge> {
+    pub(crate) fn hll(&mut self, estimate: u64) -> Result<(), ValueTooLarge> {
         let number = self.top().hll;
         prost::encoding::uint64::encode(number, &estimate, &mut self.encoded);
         self.check_size()
@@ -110,7 +110,7 @@ impl ValueEncoder {
     ///
     /// # Errors
     /// When the value is too large for the reply.
-    pub fn register(&mut self, value: Option<&[u8]>) -> Result<(), ValueTooLarge> {
+    pub(crate) fn register(&mut self, value: Option<&[u8]>) -> Result<(), ValueTooLarge> {
         value.map_or(Ok(()), |value| self.bytes(ENTRY_REGISTER, value))
     }
 
@@ -118,7 +118,7 @@ impl ValueEncoder {
     ///
     /// # Errors
     /// When the value is too large for the reply.
-    pub fn flag(&mut self, enabled: bool) -> Result<(), ValueTooLarge> {
+    pub(crate) fn flag(&mut self, enabled: bool) -> Result<(), ValueTooLarge> {
         prost::encoding::bool::encode(ENTRY_FLAG, &enabled, &mut self.encoded);
         self.check_size()
     }
@@ -127,7 +127,8 @@ impl ValueEncoder {
     ///
     /// # Errors
     /// When the value is too large for the reply.
-    pub fn begin_field(&mut self, name: &Bytes, kind: MapFieldType) -> Result<(), ValueTooLarge> {
+    #[cfg(test)]
+    fn begin_field(&mut self, name: &Bytes, kind: MapFieldType) -> Result<(), ValueTooLarge> {
         self.begin_entry(name, kind)
     }
 
@@ -150,7 +151,7 @@ impl ValueEncoder {
     /// # Errors
     /// When the value is too large for the reply.
     #[expect(clippy::indexing_slicing, reason = "the buffer has just got room for the prefix")]
-    pub fn end_field(&mut self) -> Result<(), ValueTooLarge> {
+    pub(crate) fn end_field(&mut self) -> Result<(), ValueTooLarge> {
         let Some(start) = self.entries.pop() else { return Ok(()) };
         let length = self.encoded.len() - start;
         if let Ok(small @ ..0x80) = u8::try_from(length) {
@@ -165,7 +166,7 @@ impl ValueEncoder {
     }
 
     /// Returns the encoded value.
-    pub fn finish(self) -> EncodedValue {
+    pub(crate) fn finish(self) -> EncodedValue {
         EncodedValue { reply: self.reply, encoded: self.encoded.into() }
     }
 

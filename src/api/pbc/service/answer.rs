@@ -12,7 +12,7 @@ use super::refusal::Refusal;
 use super::state::{ClientState, Service};
 use super::stream::Replies;
 use super::{error, login, permission};
-use crate::api::pbc::message::{DecodedRequest, Place, Reply};
+use crate::api::pbc::message::{Place, Reply, Request};
 use crate::api::riak::job_error;
 use crate::domain::key::DEFAULT_TYPE;
 use crate::engine::{EngineError, Turn};
@@ -50,7 +50,7 @@ pub(crate) enum Response {
 ///
 /// # Errors
 /// When the store has failed, so that this never happens. The error is the reply to send instead.
-pub async fn settled(receipt: &mut Receipt) -> Result<(), Reply> {
+pub(crate) async fn settled(receipt: &mut Receipt) -> Result<(), Reply> {
     receipt.await.map_err(|failure| error::reply(&EngineError::from(failure).into()))
 }
 
@@ -123,7 +123,7 @@ impl Service {
 }
 
 #[cold]
-fn count_for_top(request: &DecodedRequest) {
+fn count_for_top(request: &Request) {
     if let Place { bucket_type, bucket: Some(bucket), key } = request.place() {
         busiest::count_bucket(bucket_type.map_or(DEFAULT_TYPE, |name| name), bucket, key.map(|key| &key[..]));
     }
@@ -138,7 +138,7 @@ fn refuse(request: &RawRequest, refusal: Refusal, receipt: &Receipt) -> Response
 }
 
 /// Describes a request for logs and traces.
-pub fn request_info(state: &ClientState, code: u8, payload: &Bytes) -> RequestInfo {
+pub(crate) fn request_info(state: &ClientState, code: u8, payload: &Bytes) -> RequestInfo {
     let info = RawRequest { caller: state.caller, code, payload: payload.clone() }.info();
     RequestInfo { user: state.access.user().map(str::to_owned), ..info }
 }
@@ -150,7 +150,7 @@ pub(crate) fn stream_failure(text: Bytes) -> Bytes {
 
 /// The reply to a frame that is too large to be read. The rest of the frame is not read, so the connection must be
 /// closed.
-pub fn frame_too_large() -> Reply {
+pub(crate) fn frame_too_large() -> Reply {
     error::reply(&Refusal::FrameTooLarge)
 }
 

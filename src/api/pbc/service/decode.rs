@@ -4,21 +4,16 @@ use bytes::Bytes;
 
 use super::refusal::Refusal;
 use crate::api::pbc::message::code::Code;
-use crate::api::pbc::message::{DecodedRequest, count_elements};
+use crate::api::pbc::message::{Request, count_elements};
 use crate::domain::datatype::limits::LimitError;
 use crate::engine::{Engine, EngineError, LARGE_ELEMENTS_MIN, Turn, decode_aside, text_elements};
 
 /// Decodes a request. A request with many elements needs far more memory than its frame, so it first queues behind other
 /// large requests. It occupies its share of that memory until `turn` is dropped.
-pub(super) async fn decode(
-    engine: &Engine,
-    code: Code,
-    payload: &Bytes,
-    turn: &mut Turn,
-) -> Result<DecodedRequest, Refusal> {
+pub(super) async fn decode(engine: &Engine, code: Code, payload: &Bytes, turn: &mut Turn) -> Result<Request, Refusal> {
     let elements = decode_aside(payload.len(), || elements(engine, code, payload))?;
     *turn = engine.turn_to_decode(elements).await?;
-    Ok(decode_aside(payload.len(), || DecodedRequest::decode(code, payload))?)
+    Ok(decode_aside(payload.len(), || Request::decode(code, payload))?)
 }
 
 /// Counts the elements of a request, unless it has so many that the engine would refuse it.

@@ -3,7 +3,7 @@
 use super::outcome::Outcome;
 use super::refusal::Refusal;
 use super::{ClientState, Service, admin, bucket, datatype, index, kv, search};
-use crate::api::pbc::message::DecodedRequest::{self, *};
+use crate::api::pbc::message::Request::{self, *};
 use crate::support::receipt::Receipt;
 
 /// This future is as large as that of the largest handler, and every request pays for moving it. The handlers of slow
@@ -11,7 +11,7 @@ use crate::support::receipt::Receipt;
 pub(super) async fn dispatch(
     service: &Service,
     state: &mut ClientState,
-    request: DecodedRequest,
+    request: Request,
     receipt: &mut Receipt,
 ) -> Result<Outcome, Refusal> {
     Ok(match request {
@@ -20,7 +20,7 @@ pub(super) async fn dispatch(
         SetClientId(request) => admin::client_id::set(state, request)?.into(),
         GetServerInfo => admin::server_info::server_info(service).into(),
         // TLS starts only as the first step of a login, which `login.rs` handles.
-        StartTls => return Err(Refusal::SecurityOff),
+        StartTls | Auth(_) => return Err(Refusal::SecurityOff),
 
         DtFetch(request) => datatype::fetch::fetch(service, request, receipt).await?.into(),
         DtUpdate(request) => datatype::update::update(service, state, request, receipt).await?,

@@ -23,9 +23,10 @@ mod standby;
 mod state;
 mod stream;
 
-pub use self::answer::{Answer, frame_too_large, request_info, settled};
+pub use self::answer::Answer;
 pub(crate) use self::answer::{Response, frame_over_limit, stream_failure};
+pub(crate) use self::answer::{frame_too_large, request_info, settled};
 pub(crate) use self::standby::Screened;
 pub use self::state::{ClientState, Service};
-pub use self::stream::Replies;
+pub(crate) use self::stream::Replies;
 pub use crate::api::riak::ServiceOptions;

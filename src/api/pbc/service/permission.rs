@@ -3,7 +3,7 @@
 
 use super::Service;
 use super::refusal::Refusal;
-use crate::api::pbc::message::DecodedRequest;
+use crate::api::pbc::message::Request;
 use crate::api::pbc::message::code::{Code, Resource};
 use crate::api::riak;
 use crate::api::riak::search::{INDEXES, SCHEMAS, index_place};
@@ -11,14 +11,14 @@ use crate::domain::key::DEFAULT_TYPE;
 use crate::mapreduce::{Job, PhaseKind, SearchInput};
 use crate::security::{Access, Permission, Place};
 
-pub(super) fn check(access: &Access, code: Code, request: &DecodedRequest) -> Result<(), Refusal> {
+pub(super) fn check(access: &Access, code: Code, request: &Request) -> Result<(), Refusal> {
     if !access.is_unlimited()
         && let Some((permission, place)) = required(code, request)
     {
-        let deletes = matches!(request, DecodedRequest::DtUpdate(update) if update.conditional_delete());
+        let deletes = matches!(request, Request::DtUpdate(update) if update.conditional_delete());
         access.check(if deletes { Permission::DELETE.name() } else { permission }, place)?;
         // The outcome of a condition reveals data.
-        if matches!(request, DecodedRequest::DtUpdate(update) if !update.require.is_empty()) {
+        if matches!(request, Request::DtUpdate(update) if !update.require.is_empty()) {
             access.check(Permission::GET.name(), place)?;
         }
     }
@@ -26,10 +26,10 @@ pub(super) fn check(access: &Access, code: Code, request: &DecodedRequest) -> Re
 }
 
 /// The permission that a request needs, and the place where it must be granted.
-fn required(code: Code, request: &DecodedRequest) -> Option<(&'static str, Place<'_>)> {
-    use DecodedRequest::*;
+fn required(code: Code, request: &Request) -> Option<(&'static str, Place<'_>)> {
+    use Request::*;
     Some(match request {
-        Ping | GetClientId | SetClientId(_) | GetServerInfo | StartTls => return None,
+        Ping | GetClientId | SetClientId(_) | GetServerInfo | StartTls | Auth(_) => return None,
         Search(query) => (Permission::SEARCH_QUERY.name(), index_place(query.index())),
         GetSearchIndex(_) | PutSearchIndex(_) | DeleteSearchIndex(_) => (Permission::SEARCH_ADMIN.name(), INDEXES),
         GetSchema(_) | PutSchema(_) => (Permission::SEARCH_ADMIN.name(), SCHEMAS),
@@ -42,7 +42,7 @@ fn required(code: Code, request: &DecodedRequest) -> Option<(&'static str, Place
     })
 }
 
-fn bucket_or_type(resource: Resource, request: &DecodedRequest) -> Option<Place<'_>> {
+fn bucket_or_type(resource: Resource, request: &Request) -> Option<Place<'_>> {
     let names = request.place();
     let bucket_type = names.bucket_type.map_or(DEFAULT_TYPE, |name| name);
     let bucket = names.bucket.map_or(&b""[..], |name| name);

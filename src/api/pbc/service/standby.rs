@@ -33,7 +33,7 @@ impl Service {
             return Some(Screened::Reply(freshness.map_or_else(reply_to, |()| Reply::SetClientId)));
         }
         let refusal = freshness.err().filter(|_| state.client_id != STALE_READER_ID)?;
-        refused::connection(state.caller.door.name(), state.caller.peer, &refusal);
+        refused::connection(state.caller.protocol.name(), state.caller.peer, &refusal);
         let is_ping = code == Code::RpbPingReq.number();
         Some(if is_ping { Screened::LastReply(reply_to(refusal)) } else { Screened::Close })
     }

@@ -11,7 +11,7 @@ use crate::api::riak::ServiceOptions;
 use crate::engine::Engine;
 use crate::search::Search;
 use crate::security::{Access, Logins, NoAccess};
-use crate::support::door::Caller;
+use crate::support::net::Caller;
 use crate::support::telemetry::refused;
 
 /// Answers requests. A clone is another handle to the same service.

@@ -15,7 +15,7 @@ use crate::support::telemetry::task;
 const REPLIES_AHEAD: usize = 2;
 
 /// The replies of a stream. Each comes with the receipt for what it adds to the replies before it.
-pub type Replies = mpsc::Receiver<(Reply, Receipt)>;
+pub(crate) type Replies = mpsc::Receiver<(Reply, Receipt)>;
 
 /// Makes the replies of a stream one after the other.
 pub(super) trait MakeReplies: Send + 'static {
@@ -100,7 +100,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::support::door::{Caller, Door};
+    use crate::support::net::{Caller, Protocol};
 
     /// Replies to a ping, and then does what the test says.
     struct PingThen<F> {
@@ -118,7 +118,7 @@ mod tests {
     }
 
     fn ping_then(then: impl Future<Output = Next> + Send + 'static) -> Replies {
-        let caller = Caller { door: Door::Pbc, peer: None };
+        let caller = Caller { protocol: Protocol::Pbc, peer: None };
         let make = PingThen { is_first: true, then: Box::pin(then) };
         ReplyStream::new(make).begin(RawRequest { caller, code: 17, payload: Bytes::new() })
     }

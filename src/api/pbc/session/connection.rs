@@ -29,7 +29,7 @@ use crate::api::pbc::service::{
     stream_failure,
 };
 use crate::support::budget::Reservation;
-use crate::support::door::{Budget, Door, SMALL_BYTES_MAX, Share, Stream};
+use crate::support::net::{Budget, Protocol, SMALL_BYTES_MAX, Share, Stream};
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::clients::{Client, Running};
 use crate::support::telemetry::request::{AnsweredTrace, RequestInfo, RequestLog, RequestTrace};
@@ -51,9 +51,9 @@ thread_local! {
 
 /// The names of requests in metrics, by their codes.
 static KINDS: LazyLock<[RequestKind; 256]> = LazyLock::new(|| {
-    let unknown = RequestKind::new(Door::Pbc.name(), "unknown");
+    let unknown = RequestKind::new(Protocol::Pbc.name(), "unknown");
     let kind = |code: Code| match code.direction() {
-        Direction::Request | Direction::Either => RequestKind::new(Door::Pbc.name(), code.name()),
+        Direction::Request | Direction::Either => RequestKind::new(Protocol::Pbc.name(), code.name()),
         Direction::Reply => unknown,
     };
     std::array::from_fn(|code| Code::from_number(code as u8).map_or(unknown, kind))
@@ -129,7 +129,7 @@ pub struct Connection<S> {
 impl<S: Stream> Connection<S> {
     /// A connection on a stream from which nothing was read yet.
     pub fn new(stream: S, state: ClientState, service: Service, budget: Budget, options: SessionOptions) -> Self {
-        let client = Client::connect(Door::Pbc.name(), state.caller().peer);
+        let client = Client::connect(Protocol::Pbc.name(), state.caller().peer);
         Self {
             peer: Peer::new(stream, Pipeline::new(client), options.write_timeout),
             codec: codec(&state, &options),
@@ -446,7 +446,7 @@ impl<S: Stream> Connection<S> {
             () = sleep_until(deadline) => Ok(Waited::TimedOut),
             read = self.peer.stream.read_buf(&mut self.input) => {
                 let arrived_bytes = read?;
-                Door::Pbc.note_received(arrived_bytes);
+                Protocol::Pbc.note_received(arrived_bytes);
                 Ok(if arrived_bytes > 0 { Waited::GoOn } else { Waited::Closed })
             }
         }
@@ -486,7 +486,7 @@ async fn read_some(stream: &mut impl Stream, input: &mut BytesMut, is_secret: bo
             if is_secret {
                 arrived.filled_mut().zeroize();
             }
-            Door::Pbc.note_received(arrived_bytes);
+            Protocol::Pbc.note_received(arrived_bytes);
             Poll::Ready(Ok(arrived_bytes))
         })
     })

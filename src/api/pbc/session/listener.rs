@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::connection::{Connection, Ended, SessionOptions, sleep_until_if};
 use crate::api::pbc::service::Service;
-use crate::support::door::{Accepted, Accepting, Budget, Caller, Listener, SharedSocket, accept};
+use crate::support::net::{Accepted, Accepting, Budget, Caller, Listener, SharedSocket, accept};
 use crate::support::tls::{self, Entrance, Protocols};
 
 /// Serves Riak clients until `stopping` is cancelled, and then waits until the open connections end. Several listeners

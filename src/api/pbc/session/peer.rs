@@ -22,7 +22,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use super::pipeline::Pipeline;
-use crate::support::door::Stream;
+use crate::support::net::Stream;
 
 pub(super) struct Peer<S> {
     pub(super) stream: S,

@@ -17,7 +17,7 @@ use crate::api::pbc::frame;
 use crate::api::pbc::message::Reply;
 use crate::api::pbc::service::settled;
 use crate::support::budget::Reservation;
-use crate::support::door::{Door, Share};
+use crate::support::net::{Protocol, Share};
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::clients::{Client, Stamp};
 use crate::support::telemetry::request::AnsweredTrace;
@@ -220,7 +220,7 @@ impl Pipeline {
 
     /// Removes the bytes that were written.
     fn take_out(&mut self, count: usize) {
-        Door::Pbc.note_sent(count);
+        Protocol::Pbc.note_sent(count);
         self.ready.size_bytes -= count;
         if let Some((part, _)) = self.ready.large.front_mut() {
             part.advance(count);

@@ -107,7 +107,6 @@ impl<L: Local> Primary<'_, L> {
         self.wait_for(|state| state.may_ship.then_some(())).await;
         self.server.local.ship(&self.history, &self.server.local.lineage().unwrap_or(self.lineage.clone())).await;
         tracing::warn!(
-            target: "ombak::archive::failover",
             history = self.history.name(),
             "another data directory writes this history, so this one begins a new history"
         );
@@ -145,15 +144,11 @@ impl<L: Local> Primary<'_, L> {
     fn stop_writes(&self, promotion: Option<Promotion>) {
         let (None, Some(Promotion { time, .. })) = (self.state().promotion, promotion) else { return };
         self.server.local.fence().close(Cause::Replaced);
-        tracing::error!(
-            target: "ombak::archive::shipper",
-            at = %time,
+        tracing::error!(at = %time,
             "a standby was promoted: this server no longer accepts writes"
         );
         if let Err(error) = self.server.change_lineage(|lineage| lineage.promotion = promotion) {
-            tracing::error!(
-                target: "ombak::archive::failover",
-                %error,
+            tracing::error!(%error,
                 "cannot record the promotion: do not restart this server while it cannot reach the archive"
             );
         }
@@ -351,7 +346,7 @@ impl<L: Local> Primary<'_, L> {
         }
         self.state.send_modify(|state| state.is_rejoining = true);
         local.save_following(&following).await?;
-        tracing::info!(target: "ombak::archive::failover", "this former primary is now a standby");
+        tracing::info!("this former primary is now a standby");
         Ok(Some(following))
     }
 

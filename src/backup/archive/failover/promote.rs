@@ -84,9 +84,7 @@ async fn promote(
         // The first sentence is the reason. The advice after it no longer applies.
         Err(error) => (format!("the writes up to {time}"), error.to_string().split(". ").next().map(str::to_owned)),
     };
-    tracing::info!(
-        target: "ombak::archive::standby",
-        last_write = %time, doubt,
+    tracing::info!(last_write = %time, doubt,
         "this standby is promoted, and accepts writes"
     );
     let loss = "The former primary may have later writes. To recover them, start that server with its old data \

@@ -185,9 +185,9 @@ impl<'a, L: Local> Standby<'a, L> {
     fn report(&self, obstacle: Option<Obstacle>) {
         match (&self.server.status().obstacle, &obstacle) {
             (None, Some(reason)) => {
-                tracing::warn!(target: "ombak::archive::standby", reason = reason.to_string(), "the standby is not up to date");
+                tracing::warn!(reason = reason.to_string(), "the standby is not up to date");
             }
-            (Some(_), None) => tracing::info!(target: "ombak::archive::standby", "the standby is up to date again"),
+            (Some(_), None) => tracing::info!("the standby is up to date again"),
             _ => {}
         }
         self.server.update_status(|status| (status.obstacle, status.has_checked) = (obstacle, true));
@@ -302,7 +302,7 @@ impl<'a, L: Local> Standby<'a, L> {
             // An unsuccessful claim in the earlier history must not be mistaken for a later one.
             (following.standby, self.clones) = (self.server.local.random()?, Clones::default());
             let history = format!("{history:016x}");
-            tracing::info!(target: "ombak::archive::standby", history, "the standby follows a new history");
+            tracing::info!(history, "the standby follows a new history");
         }
         self.save(following).await?;
         self.server.update_status(|status| {

@@ -104,7 +104,7 @@ impl<'a, L: Local> Watch<'a, L> {
 
     pub(super) fn report_conflict(&mut self, conflict: Option<Conflict>) {
         if conflict != self.conflict {
-            conflict.iter().for_each(|conflict| tracing::warn!(target: "ombak::archive::failover", "{conflict}"));
+            conflict.iter().for_each(|conflict| tracing::warn!("{conflict}"));
             self.server.update_status(|status| status.conflict.clone_from(&conflict));
             self.conflict = conflict;
         }
@@ -112,9 +112,7 @@ impl<'a, L: Local> Watch<'a, L> {
 
     pub(super) fn report_stranded(&mut self, stranded: BTreeMap<u64, Stranded>) {
         for (id, writes) in stranded.iter().filter(|(id, _)| !self.stranded.contains_key(id)) {
-            tracing::error!(
-                target: "ombak::archive::failover",
-                history = %format!("{id:016x}"), writes = writes.count,
+            tracing::error!(history = %format!("{id:016x}"), writes = writes.count,
                 "this server may lack writes that are stranded in an earlier history: see `ombak status`"
             );
         }
@@ -179,9 +177,7 @@ pub(super) async fn former_archive(server: &Server<impl Local>, former: Option<&
         let requests = server.status().survey_requests;
         let surveyed = watch.survey_former_archive(source).await;
         if let (Err(error), false) = (&surveyed, has_failed) {
-            tracing::warn!(
-                target: "ombak::archive::failover",
-                %error,
+            tracing::warn!(%error,
                 "cannot check that the former primary has stopped, or whether it has stranded writes; retrying"
             );
         }

@@ -80,9 +80,7 @@ impl Shipper {
         let shipped = self.backlog.state().shipped.unwrap_or(0);
         // The next start must recognise the segments of this run.
         self.repeat(Job::Base, || async { self.remember(|it| it.note_destination(&self.options.url, shipped)) }).await;
-        tracing::info!(
-            target: "ombak::archive::shipper",
-            url = self.options.url, history = %history.name(),
+        tracing::info!(url = self.options.url, history = %history.name(),
             "writes go to an archive"
         );
         let is_checked = Notify::new();

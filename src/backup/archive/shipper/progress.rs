@@ -80,14 +80,12 @@ impl Progress {
         let had_failed = !self.failures.is_empty();
         match error {
             Some(error) if self.failures.insert(job, error.to_string()).is_none() && !had_failed => {
-                tracing::warn!(
-                    target: "ombak::archive::shipper::progress",
-                    %error,
+                tracing::warn!(%error,
                     "archiving has failed, and will be retried"
                 );
             }
             None if self.failures.remove(&job).is_some() && self.failures.is_empty() => {
-                tracing::info!(target: "ombak::archive::shipper::progress", "the archive works again");
+                tracing::info!("the archive works again");
             }
             _ => {}
         }
@@ -118,11 +116,7 @@ impl Progress {
         if !std::mem::replace(&mut self.has_gap, true) {
             self.gaps += 1;
             let (reason, after) = (gap.to_string(), self.restorable.map(|time| time.to_string()));
-            tracing::error!(
-                target: "ombak::archive::shipper::progress",
-                reason, after,
-                "the archive has a gap, which ends with the next base backup"
-            );
+            tracing::error!(reason, after, "the archive has a gap, which ends with the next base backup");
         }
     }
 }

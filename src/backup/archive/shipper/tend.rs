@@ -190,9 +190,7 @@ impl Shipper {
             && let Err(error) = self.remember(|lineage| lineage.last_base = Some((self.options.url.clone(), base.time)))
         {
             // A full disk must not keep the segments back.
-            tracing::warn!(
-                target: "ombak::archive::shipper::tend",
-                %error,
+            tracing::warn!(%error,
                 "the next start may not notice if the archive loses its last base backup"
             );
         }
@@ -244,9 +242,7 @@ impl Shipper {
             self.note_gap();
         }
         history.put_json(&base.manifest_key(), &manifest).await?;
-        tracing::info!(
-            target: "ombak::archive::shipper::tend",
-            %time, bytes = manifest.size_bytes,
+        tracing::info!(%time, bytes = manifest.size_bytes,
             "the archive has a new base backup"
         );
         Ok(())

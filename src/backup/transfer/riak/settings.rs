@@ -4,7 +4,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::source::Answer;
-use crate::api::pbc::message::generated::extended::RpbBucketProps;
+use crate::api::pbc::message::generated::RpbBucketProps;
 use crate::api::riak::{props_message, props_reasons};
 use crate::domain::key::BucketName;
 use crate::domain::props::{BucketProps, Property, PropsChange};

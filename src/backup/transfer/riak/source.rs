@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 use super::plan::Access;
 use super::stop::Stop;
 use crate::api::pbc::client::{Client, ClientError, Entry, Listing, Login, Request, RpbContent, RpbGetReq, RpbGetResp};
-use crate::api::pbc::message::generated::extended::RpbBucketProps;
+use crate::api::pbc::message::generated::RpbBucketProps;
 use crate::api::pbc::message::generated::{RpbGetBucketReq, RpbGetBucketTypeReq, RpbYokozunaIndex};
 use crate::backup::spool::Spool;
 use crate::domain::key::{BucketName, ObjectName};

@@ -183,18 +183,13 @@ async fn connect_to(
     for attempt in 1..=CONNECTS_MAX {
         match timeout(CONNECT_TIMEOUT, builder.build()).await {
             Ok(Err(error)) if may_pass(&error) && attempt < CONNECTS_MAX => {
-                tracing::info!(
-                    target: "ombak::store::cassandra::connection",
-                    %error,
+                tracing::info!(%error,
                     "the Cassandra nodes are not responding; reconnecting"
                 );
             }
             Ok(built) => return Ok(built?),
             Err(_) => {
-                tracing::info!(
-                    target: "ombak::store::cassandra::connection",
-                    "the Cassandra nodes did not respond in time"
-                )
+                tracing::info!("the Cassandra nodes did not respond in time")
             }
         }
     }

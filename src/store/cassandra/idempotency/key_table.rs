@@ -252,9 +252,7 @@ impl KeyTable {
             task::spawn("the idempotency key cleanup task", async move {
                 let effort = reader.requests.quorum_within(reader.bounds.write_deadline);
                 if let Err(error) = reader.requests.write(&mutation, effort).await {
-                    tracing::debug!(
-                        target: "ombak::store::cassandra::key_table",
-                        %error,
+                    tracing::debug!(%error,
                         "cannot clean up the row that stores the idempotency key for an attempted write"
                     );
                 }

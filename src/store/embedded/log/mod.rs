@@ -19,6 +19,6 @@ mod writer;
 pub(crate) use self::disk::KEPT_BUFFER_BYTES_MAX;
 pub(crate) use self::files::{LogOptions, files, is_left, remove, sync, write_empty};
 pub(crate) use self::frame::{FrameBuilder, FrameLimits};
-pub use self::recovery::LogError;
+pub(crate) use self::recovery::LogError;
 pub(crate) use self::recovery::{ExpectedLog, Recovered, check_sizes, recover, salvage};
 pub(crate) use self::writer::Log;

@@ -6,7 +6,8 @@ mod read;
 use bytes::Bytes;
 use thiserror::Error;
 
-pub use self::read::{ParseError, parse};
+pub(crate) use self::read::ParseError;
+pub use self::read::parse;
 pub(crate) use self::read::{
     has_more_commas, parse_counting_all, parse_counting_all_keeping_floats, parse_keeping_floats,
 };
@@ -25,12 +26,11 @@ pub enum RenderError {
 
 /// A parsed JSON object. If a name repeats, the first one counts.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
-pub struct Object<'a>(&'a [Term]);
+pub(crate) struct Object<'a>(&'a [Term]);
 
 impl<'a> Object<'a> {
     /// Returns the term as an object, if it is one.
-    pub fn of(term: &'a Term) -> Option<Self> {
+    pub(crate) fn of(term: &'a Term) -> Option<Self> {
         match term.as_pair()? {
             (kind, Term::List(pairs)) if kind.is_atom("struct") => Some(Self(pairs)),
             _ => None,
@@ -38,12 +38,12 @@ impl<'a> Object<'a> {
     }
 
     /// The value under a name.
-    pub fn get(self, name: &str) -> Option<&'a Term> {
+    pub(crate) fn get(self, name: &str) -> Option<&'a Term> {
         self.members().find(|(member, _)| *member == name.as_bytes()).map(|(_, value)| value)
     }
 
     /// The only member, if there is exactly one.
-    pub fn only(self) -> Option<(&'a [u8], &'a Term)> {
+    pub(crate) fn only(self) -> Option<(&'a [u8], &'a Term)> {
         if self.0.len() == 1 { self.members().next() } else { None }
     }
 
@@ -80,8 +80,7 @@ pub(crate) fn excerpt(term: &Term, length_max: usize) -> Result<String, RenderEr
 ///
 /// # Errors
 /// When one of them has no JSON form.
-#[doc(hidden)]
-pub fn render_list(terms: &[Term]) -> Result<String, RenderError> {
+pub(crate) fn render_list(terms: &[Term]) -> Result<String, RenderError> {
     let mut out = String::new();
     write_list(terms, &mut out, usize::MAX)?;
     Ok(out)

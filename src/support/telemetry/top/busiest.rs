@@ -24,13 +24,13 @@ pub(super) struct Target {
 pub(super) struct Origin {
     pub(super) address: Option<IpAddr>,
     pub(super) user: Option<String>,
-    pub(super) door: &'static str,
+    pub(super) protocol: &'static str,
 }
 
 impl Origin {
-    pub(super) fn of(door: &'static str, peer: Option<SocketAddr>, user: Option<&str>) -> Self {
+    pub(super) fn of(protocol: &'static str, peer: Option<SocketAddr>, user: Option<&str>) -> Self {
         let user = user.map(|user| name_text(user.as_bytes()));
-        Self { address: peer.map(|peer| peer.ip()), user, door }
+        Self { address: peer.map(|peer| peer.ip()), user, protocol }
     }
 }
 
@@ -101,8 +101,12 @@ fn count(space: &[u8], name: &[u8], key: Option<&[u8]>, is_atomix: bool) {
     }
 }
 
-pub(in crate::support::telemetry) fn count_client(door: &'static str, peer: Option<SocketAddr>, user: Option<&str>) {
+pub(in crate::support::telemetry) fn count_client(
+    protocol: &'static str,
+    peer: Option<SocketAddr>,
+    user: Option<&str>,
+) {
     for (_, counts) in samples().iter_mut() {
-        counts.clients.count((peer.map(|peer| peer.ip()), user, door), || Origin::of(door, peer, user));
+        counts.clients.count((peer.map(|peer| peer.ip()), user, protocol), || Origin::of(protocol, peer, user));
     }
 }

@@ -69,11 +69,11 @@ impl Interval {
         let mut total = (Distribution::default(), 0);
         let mut kinds = BTreeMap::<_, (Distribution, u64)>::new();
         for (measure, gained) in self.gains(&metrics::REQUEST_DURATION) {
-            let [door, request, outcome] = &measure.labels[..] else { continue };
-            if door == "control" || gained.count() == 0 {
+            let [protocol, request, outcome] = &measure.labels[..] else { continue };
+            if protocol == "control" || gained.count() == 0 {
                 continue;
             }
-            for (times, errors) in [&mut total, kinds.entry((door, request)).or_default()] {
+            for (times, errors) in [&mut total, kinds.entry((protocol, request)).or_default()] {
                 times.join(&gained);
                 *errors += if outcome == "error" { gained.count() } else { 0 };
             }
@@ -84,8 +84,8 @@ impl Interval {
         };
         let mut kinds: Vec<_> = kinds.into_iter().collect();
         kinds.dyn_sort_by_key(|(_, (times, _))| Reverse(times.count()));
-        let kinds = kinds.iter().take(ROWS_MAX).map(|((door, request), counted)| NamedRate {
-            door: door.to_string(),
+        let kinds = kinds.iter().take(ROWS_MAX).map(|((protocol, request), counted)| NamedRate {
+            protocol: protocol.to_string(),
             request: request.to_string(),
             rate: rate(counted),
         });
@@ -110,15 +110,15 @@ impl Interval {
         }
         let mut total = 0;
         for client in clients::connected() {
-            groups.entry(Origin::of(client.door, client.peer, client.user().as_deref())).or_default().1 += 1;
+            groups.entry(Origin::of(client.protocol, client.peer, client.user().as_deref())).or_default().1 += 1;
             total += 1;
         }
         let mut groups: Vec<_> = groups.into_iter().collect();
         groups.dyn_sort_by_key(|(_, counts)| Reverse(*counts));
-        let group = |(Origin { address, user, door }, (requests, connections))| ClientGroup {
+        let group = |(Origin { address, user, protocol }, (requests, connections))| ClientGroup {
             address: address.map(|address| address.to_string()),
             user,
-            door: door.to_owned(),
+            protocol: protocol.to_owned(),
             connections,
             per_second: self.per_second(requests),
         };
@@ -153,7 +153,7 @@ pub(super) fn running() -> Vec<RunningRequest> {
     }
     let oldest = oldest.into_iter().map(|(client, request)| RunningRequest {
         seconds: request.began.elapsed().as_secs_f64(),
-        door: client.door.to_owned(),
+        protocol: client.protocol.to_owned(),
         request: request.kind.name(),
         client: client.peer.map(|peer| peer.to_string()),
         user: request.user.or_else(|| client.user()).map(|user| name_text(user.as_bytes())),

@@ -59,7 +59,8 @@ pub(crate) struct RequestRate {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct NamedRate {
-    pub(crate) door: String,
+    #[serde(rename = "door")]
+    pub(crate) protocol: String,
     pub(crate) request: String,
     #[serde(flatten)]
     pub(crate) rate: RequestRate,
@@ -80,7 +81,8 @@ pub(crate) struct Busy {
 pub(crate) struct ClientGroup {
     pub(crate) address: Option<String>,
     pub(crate) user: Option<String>,
-    pub(crate) door: String,
+    #[serde(rename = "door")]
+    pub(crate) protocol: String,
     pub(crate) connections: u64,
     pub(crate) per_second: f64,
 }
@@ -88,7 +90,8 @@ pub(crate) struct ClientGroup {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RunningRequest {
     pub(crate) seconds: f64,
-    pub(crate) door: String,
+    #[serde(rename = "door")]
+    pub(crate) protocol: String,
     pub(crate) request: String,
     pub(crate) client: Option<String>,
     pub(crate) user: Option<String>,

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
-use ombak::grpc::generated::atomix::pb::map::GetRequest;
+use ombak::internals::grpc::generated::atomix::pb::map::GetRequest;
 use prost::Message;
 use serde_json::{Value as Json, json};
 

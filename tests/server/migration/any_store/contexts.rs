@@ -3,8 +3,8 @@
 use std::io::{BufRead, BufReader, Write};
 
 use bytes::Bytes;
-use ombak::message::generated::*;
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::*;
+use ombak::internals::message::{Reply, Request};
 use prost::Message;
 use serde_json::{Value as Json, json};
 

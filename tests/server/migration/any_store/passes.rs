@@ -2,8 +2,8 @@
 
 use std::time::UNIX_EPOCH;
 
-use ombak::message::generated::{RpbBucketProps, RpbContent, RpbGetReq, RpbPair};
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::{RpbBucketProps, RpbContent, RpbGetReq, RpbPair};
+use ombak::internals::message::{Reply, Request};
 use serde_json::Value as Json;
 
 use super::recorded::{bytes, fetch, get, list};

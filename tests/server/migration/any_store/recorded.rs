@@ -3,9 +3,9 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Buf, Bytes};
-use ombak::message::generated::map_field::MapFieldType;
-use ombak::message::generated::*;
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::map_field::MapFieldType;
+use ombak::internals::message::generated::*;
+use ombak::internals::message::{Reply, Request};
 use serde_json::{Value as Json, json};
 
 use super::source::{Fault, Name, Source, content, name, raw_set, vclock};

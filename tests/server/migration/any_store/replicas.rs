@@ -1,7 +1,7 @@
 //! Sources whose replicas differ, and values that need care.
 
-use ombak::message::generated::{RpbBucketProps, RpbGetResp};
-use ombak::message::{Reply, Request};
+use ombak::internals::message::generated::{RpbBucketProps, RpbGetResp};
+use ombak::internals::message::{Reply, Request};
 
 use super::source::{Source, content, epoch_vclock, name, raw_counter};
 use super::{INCOMPLETE, import, imported};

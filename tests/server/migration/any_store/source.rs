@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 
 use bytes::Bytes;
-use ombak::domain::quorum::Quorum;
-use ombak::erlang::Term;
-use ombak::erlang::external::encode;
-use ombak::message::generated::*;
-use ombak::message::{Reply, Request};
+use ombak::internals::domain::quorum::Quorum;
+use ombak::internals::erlang::Term;
+use ombak::internals::erlang::external::encode;
+use ombak::internals::message::generated::*;
+use ombak::internals::message::{Reply, Request};
 
 use crate::support::frame;
 
@@ -206,7 +206,12 @@ impl Data {
         };
         let listed = self.objects.keys().filter(|name| !self.unlisted.contains(*name));
         let times = 1 + usize::from(self.is_unreliable);
-        let replies = match Request::decode(code, payload.clone().into()).unwrap() {
+        let replies = match Request::decode(
+            ombak::internals::message::code::Code::from_number(code).unwrap(),
+            &payload.clone().into(),
+        )
+        .unwrap()
+        {
             Request::Ping => return (vec![Reply::Ping], None),
             // With other quorums, Riak may miss an object that it has.
             Request::Get(get) if [get.r, get.pr] == [Some(Quorum::ALL.0); 2] && get.notfound_ok == Some(true) => {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use ombak::domain::datatype::Operation;
-use ombak::domain::dot::{Dot, Time};
+use ombak::internals::domain::datatype::Operation;
+use ombak::internals::domain::dot::{Dot, Time};
 
 pub struct Reading {
     pub saw: BTreeSet<Dot>,

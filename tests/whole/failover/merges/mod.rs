@@ -1,20 +1,20 @@
 //! Unplanned failovers whose stranded writes are merged, and compared with the reference model of the data types.
 
 mod history;
-#[path = "../../../core/model/reference.rs"]
+#[path = "../../../../src/tests/model/reference.rs"]
 mod reference;
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use fastrand::Rng;
-use ombak::domain::cell::FieldKind;
-use ombak::domain::datatype::{
+use ombak::internals::domain::cell::FieldKind;
+use ombak::internals::domain::datatype::{
     DataType, FieldOperation, FieldUpdate, FieldValue, MapOperation, Operation, SetOperation, Value,
 };
-use ombak::domain::dot::{ActorId, Dot, Time};
-use ombak::message::Reply;
-use ombak::message::generated::{DtOp, MapField, MapUpdate};
+use ombak::internals::domain::dot::{ActorId, Dot, Time};
+use ombak::internals::message::Reply;
+use ombak::internals::message::generated::{DtOp, MapField, MapUpdate};
 use serde_json::{Value as Json, json};
 
 use self::history::{Attempt, Reading};

@@ -6,7 +6,7 @@ use super::wire_bytes::WireBytes;
 use crate::domain::cell::FieldKind;
 
 /// The largest number of members in one reply. For more, send another request.
-pub const MEMBERS_MAX: u32 = 4096;
+pub(crate) const MEMBERS_MAX: u32 = 4096;
 
 /// A question about an object or a part of it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -33,7 +33,7 @@ use crate::api::grpc::generated::ombak::standby::standby_service_client::Standby
 use crate::engine::atomix::{Maps, StandbyMark};
 use crate::support::telemetry::task::Tasks;
 
-pub use self::error::FeedError;
+pub(crate) use self::error::FeedError;
 pub use self::options::{FeedLogin, FeedOptions};
 pub use self::progress::{FeedPhase, FeedProgress, Tell};
 
@@ -60,7 +60,7 @@ pub async fn feed(maps: Maps, mut options: FeedOptions, tell: Tell<'_>) -> Resul
             Lost::ForGood(error) => return Err(error),
             Lost::ForNow(problem) => problem,
         };
-        tracing::info!(target: "ombak::grpc::feed", to = %options.to, %problem, "lost the connection to a standby");
+        tracing::info!(to = %options.to, %problem, "lost the connection to a standby");
         progress.change(|progress| {
             progress.phase = FeedPhase::Connecting;
             progress.problem = Some(problem);

@@ -128,7 +128,7 @@ impl Resource for Typed {
         let update = Update { operation, context, options: self.replicas.write };
         let mut value = JsonValue::new(Kind::Root(data_type), Dialect::Riak, ask.api.service.reply_size_bytes_max);
         let sink = self.returns_body.then_some(&mut value as _);
-        let outcome = ask.api.engine.update_with(&name, &bucket, update, &guarantees.into(), sink, ask.receipt).await;
+        let outcome = ask.api.engine.update(&name, &bucket, update, &guarantees.into(), sink, ask.receipt).await;
         if value.has_gaps() {
             return Err(NotText.into());
         }

@@ -139,7 +139,7 @@ impl Object {
         let Replicas { read, write, rw, .. } = self.replicas;
         let delete = DeleteRequest { context: vclock(ask.head, "X-Riak-Vclock")?, rw, read, write };
         let guarantees = self.guarantees(ask.head)?;
-        let deleted = ask.api.engine.delete_with(&self.name(key), delete, &guarantees, ask.receipt).await;
+        let deleted = ask.api.engine.delete(&self.name(key), delete, &guarantees, ask.receipt).await;
         deleted.map_err(|error| Refusal::of_object(error, Some(&chosen.media_type.clone().into())))?.into_result()?;
         Ok(response::empty(StatusCode::NO_CONTENT))
     }
@@ -161,7 +161,7 @@ impl Object {
         let mut typed =
             returns_body.then(|| ReplyValue::of_object(&ask.api.engine, &name, &ask.api.service)).transpose()?;
         let sink = typed.as_mut().map(|typed| typed as _);
-        let view = ask.api.engine.put_with(&name, put, &guarantees, sink, ask.receipt).await;
+        let view = ask.api.engine.put(&name, put, &guarantees, sink, ask.receipt).await;
         let view = view.map_err(|error| Refusal::of_object(error, Some(&media_type)))?.into_result()?;
 
         let mut response = match view.zip(typed) {

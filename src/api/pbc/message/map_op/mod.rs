@@ -20,7 +20,7 @@ use super::generated::{MapField, MapUpdate};
 use crate::domain::cell::FieldKind;
 use crate::domain::datatype::{FieldOperation, MapOperation};
 
-pub use self::error::{MapOpDefect, MapOpError};
+pub use self::error::MapOpError;
 pub use self::layout::{MapOpLayout, MapOpLayoutOption, MapOpOptions};
 pub(super) use self::parts::merge_set;
 pub(crate) use self::read::field_kind;
@@ -40,10 +40,7 @@ impl MapOp {
     ///
     /// Field 3, or a `MapField` in field 2, identifies the preview layout. A `MapUpdate` in field 2 identifies the
     /// released layout. An operation with only field 1 could be either, so `options` decides.
-    pub(crate) fn into_operation(
-        self,
-        options: MapOpOptions,
-    ) -> Result<(MapOperation, Option<MapOpLayout>), MapOpError> {
+    pub fn into_operation(self, options: MapOpOptions) -> Result<(MapOperation, Option<MapOpLayout>), MapOpError> {
         let mut reader = Reader { depth_max: options.depth_max, evidence: None };
         let mut operation = reader.map_op(self, 1)?;
         let accepted = options.layout_for(reader.evidence);
@@ -63,7 +60,7 @@ impl MapOp {
 }
 
 /// The protocol's name for a kind of field.
-pub(crate) fn field_type(kind: FieldKind) -> MapFieldType {
+pub fn field_type(kind: FieldKind) -> MapFieldType {
     match kind {
         FieldKind::Counter => MapFieldType::Counter,
         FieldKind::Set => MapFieldType::Set,

@@ -1,9 +1,9 @@
-//! Most tests call the decoder through the public `MapOp::interpret`, and so cover its conversion too.
-
+use super::error::MapOpDefect;
 use super::*;
 use crate::api::pbc::message::generated::map_update::FlagOp;
 use crate::api::pbc::message::generated::{CounterOp, SetOp};
-use crate::compat::message::map_op::{FieldName, FieldOperation, FieldUpdate, MapOpInterpretation, MapOperation};
+use crate::domain::cell::FieldName;
+use crate::domain::datatype::{FieldUpdate, SetOperation};
 
 const AUTO: MapOpOptions = MapOpOptions { layout: MapOpLayoutOption::Auto, remembered: None, depth_max: 8 };
 
@@ -17,8 +17,8 @@ fn map_op(text: &str) -> MapOp {
     MapOp::decode(hex(text)).expect("three repeated fields")
 }
 
-fn interpret(text: &str) -> Result<MapOpInterpretation, MapOpError> {
-    map_op(text).interpret(AUTO)
+fn interpret(text: &str) -> Result<(MapOperation, Option<MapOpLayout>), MapOpError> {
+    map_op(text).into_operation(AUTO)
 }
 
 fn field(name: &'static str, kind: MapFieldType) -> MapField {
@@ -26,7 +26,7 @@ fn field(name: &'static str, kind: MapFieldType) -> MapField {
 }
 
 fn name(name: &'static str, kind: MapFieldType) -> FieldName {
-    FieldName { name: name.into(), kind }
+    FieldName { name: name.into(), kind: field_kind(kind) }
 }
 
 fn update(name: &'static str, operation: FieldOperation) -> FieldUpdate {
@@ -53,7 +53,7 @@ fn both_layouts_give_the_same_operation() {
         updates: vec![update("f", FieldOperation::Flag(true))],
     };
     for (text, layout) in [(RELEASED, MapOpLayout::Released), (PREVIEW, MapOpLayout::Preview)] {
-        let expected = MapOpInterpretation { operation: operation.clone(), remember: Some(layout) };
+        let expected = (operation.clone(), Some(layout));
         assert_eq!(interpret(text), Ok(expected));
     }
 }
@@ -91,13 +91,13 @@ fn every_kind_of_update() {
             ..of("m", MapFieldType::Map)
         },
     ];
-    let interpretation = MapOp::released(&[], &updates).interpret(AUTO);
+    let (operation, _) = MapOp::released(&[], &updates).into_operation(AUTO).expect("well formed");
     assert_eq!(
-        interpretation.expect("well formed").operation.updates,
+        operation.updates,
         [
-            update("c", FieldOperation::Counter(Some(-3))),
-            update("c", FieldOperation::Counter(None)),
-            update("s", FieldOperation::Set { adds: vec!["x".into()], removes: vec!["y".into()] }),
+            update("c", FieldOperation::Counter(-3)),
+            update("c", FieldOperation::Counter(1)),
+            update("s", FieldOperation::Set(SetOperation { adds: vec!["x".into()], removes: vec!["y".into()] })),
             update("r", FieldOperation::Register(Some(Bytes::new()))),
             update("f", FieldOperation::Flag(false)),
             update(
@@ -124,25 +124,25 @@ fn without_evidence_the_remembered_layout_counts() {
         (MapOpLayoutOption::Preview, None, &adds),
     ] {
         let options = MapOpOptions { layout, remembered, ..AUTO };
-        let interpretation = map_op("0a05 0a0166 1002").interpret(options).expect("well formed");
-        assert_eq!(&interpretation.operation, expected, "{options:?}");
-        assert_eq!(interpretation.remember, remembered, "{options:?}");
+        let (operation, detected) = map_op("0a05 0a0166 1002").into_operation(options).expect("well formed");
+        assert_eq!(&operation, expected, "{options:?}");
+        assert_eq!(detected, None, "{options:?}");
     }
 }
 
 #[test]
 fn an_empty_operation_shows_nothing() {
-    let interpretation = interpret("").expect("well formed");
-    assert_eq!(interpretation.operation, MapOperation::default());
-    assert_eq!(interpretation.remember, None);
+    let (operation, detected) = interpret("").expect("well formed");
+    assert_eq!(operation, MapOperation::default());
+    assert_eq!(detected, None);
 }
 
 #[test]
 fn evidence_overrides_what_was_remembered() {
     let options = MapOpOptions { remembered: Some(MapOpLayout::Preview), ..AUTO };
-    let interpretation = map_op(RELEASED).interpret(options).expect("well formed");
-    assert_eq!(interpretation.remember, Some(MapOpLayout::Released));
-    assert_eq!(interpretation.operation.removes.len(), 1);
+    let (operation, detected) = map_op(RELEASED).into_operation(options).expect("well formed");
+    assert_eq!(detected, Some(MapOpLayout::Released));
+    assert_eq!(operation.removes.len(), 1);
 }
 
 #[test]
@@ -150,9 +150,9 @@ fn evidence_counts_for_nested_operations() {
     // The inner operation could have either layout. The outer one has it in field 2 or in field 3, which decides.
     let inner = "0a05 0a016d 1005 3207 0a05 0a0166 1002";
     for (outer, layout) in [("1210", MapOpLayout::Released), ("1a10", MapOpLayout::Preview)] {
-        let interpretation = interpret(&format!("{outer} {inner}")).expect("well formed");
-        assert_eq!(interpretation.remember, Some(layout));
-        let FieldOperation::Map(inner) = &interpretation.operation.updates[0].operation else {
+        let (operation, detected) = interpret(&format!("{outer} {inner}")).expect("well formed");
+        assert_eq!(detected, Some(layout));
+        let FieldOperation::Map(inner) = &operation.updates[0].operation else {
             panic!("an update of a map");
         };
         let listed = match layout {
@@ -181,10 +181,10 @@ fn a_listener_refuses_the_other_layout() {
         (MapOpLayoutOption::Preview, RELEASED, MapOpLayout::Preview, MapOpLayout::Released),
     ] {
         let options = MapOpOptions { layout, ..AUTO };
-        assert_eq!(map_op(text).interpret(options), Err(MapOpError::LayoutRefused { accepted, found }));
+        assert_eq!(map_op(text).into_operation(options), Err(MapOpError::LayoutRefused { accepted, found }));
         let options = MapOpOptions { remembered: Some(found), ..options };
         let own = if text == PREVIEW { RELEASED } else { PREVIEW };
-        assert!(map_op(own).interpret(options).is_ok());
+        assert!(map_op(own).into_operation(options).is_ok());
     }
 }
 
@@ -209,24 +209,24 @@ fn malformed_elements() {
 fn every_kind_but_registers_needs_its_own_operation() {
     let bare = |kind| {
         let update = MapUpdate { field: Some(field("f", kind)), ..MapUpdate::default() };
-        MapOp::released(&[], &[update]).interpret(AUTO)
+        MapOp::released(&[], &[update]).into_operation(AUTO)
     };
     for kind in [MapFieldType::Counter, MapFieldType::Set, MapFieldType::Flag, MapFieldType::Map] {
         assert_eq!(bare(kind), Err(MapOpDefect::OperationMissing { kind }.into()));
     }
-    let interpretation = bare(MapFieldType::Register).expect("well formed");
-    assert_eq!(interpretation.operation.updates[0].operation, FieldOperation::Register(None));
+    let (operation, _) = bare(MapFieldType::Register).expect("well formed");
+    assert_eq!(operation.updates[0].operation, FieldOperation::Register(None));
 }
 
 #[test]
 fn depth_is_bounded() {
     let fitting = nested(AUTO.depth_max, MapOp::default());
-    assert!(fitting.interpret(AUTO).is_ok());
+    assert!(fitting.into_operation(AUTO).is_ok());
     let too_deep = nested(AUTO.depth_max + 1, MapOp::default());
     let error = MapOpError::TooDeep { depth_max: AUTO.depth_max };
-    assert_eq!(too_deep.interpret(AUTO), Err(error.clone()));
+    assert_eq!(too_deep.into_operation(AUTO), Err(error.clone()));
     // Far deeper than the stack would allow.
-    assert_eq!(nested(10_000, MapOp::default()).interpret(AUTO), Err(error));
+    assert_eq!(nested(10_000, MapOp::default()).into_operation(AUTO), Err(error));
 }
 
 #[test]
@@ -239,23 +239,16 @@ fn a_truncated_operation_is_an_error_unless_it_ends_between_elements() {
         (hex(PREVIEW), vec![empty.clone(), remove]),
         (nested(3, inner).encode_to_vec().into(), vec![empty]),
     ] {
-        let decode =
-            |length| Some((length, MapOp::decode(whole.slice(..length)).ok()?.interpret(AUTO).ok()?.operation));
+        let decode = |length| Some((length, MapOp::decode(whole.slice(..length)).ok()?.into_operation(AUTO).ok()?.0));
         assert_eq!((0..whole.len()).filter_map(decode).collect::<Vec<_>>(), expected);
     }
-}
-
-#[test]
-fn a_counter_update_without_an_amount_adds_one() {
-    let (operation, _) = map_op("1209 0a05 0a0163 1001 1200").into_operation(AUTO).unwrap();
-    assert_eq!(operation.updates[0].operation, super::FieldOperation::Counter(1));
 }
 
 proptest::proptest! {
     #[test]
     fn no_bytes_panic(bytes: Vec<u8>) {
         if let Ok(map_op) = MapOp::decode(Bytes::from(bytes)) {
-            let _: Result<_, _> = map_op.interpret(AUTO);
+            let _: Result<_, _> = map_op.into_operation(AUTO);
         }
     }
 }

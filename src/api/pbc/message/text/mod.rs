@@ -16,7 +16,7 @@ use thiserror::Error;
 use self::schema::descriptor;
 use self::utf8::unescape_utf8;
 use super::code::Code;
-use super::generated::extended::DtUpdateReq;
+use super::generated::DtUpdateReq;
 use super::map_op::{MapOp, MapOpLayout, MapOpLayoutOption, MapOpOptions};
 
 pub(crate) use self::describe::{describe, describe_codes};

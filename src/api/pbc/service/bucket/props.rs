@@ -2,7 +2,8 @@
 
 use crate::api::pbc::message::Reply;
 use crate::api::pbc::message::generated::RpbGetBucketReq;
-use crate::api::pbc::message::generated::extended::RpbSetBucketReq;
+use crate::api::pbc::message::generated::RpbGetBucketResp;
+use crate::api::pbc::message::generated::RpbSetBucketReq;
 use crate::api::pbc::service::Service;
 use crate::api::pbc::service::fields::required;
 use crate::api::pbc::service::kv::name::no_bucket_type;
@@ -14,7 +15,7 @@ use crate::engine::EngineError;
 pub(in crate::api::pbc::service) fn get(service: &Service, request: RpbGetBucketReq) -> Result<Reply, Refusal> {
     let bucket = BucketName::new(request.r#type, required(request.bucket));
     match service.engine.buckets().props(&bucket) {
-        Some(props) => Ok(Reply::bucket(props_message::to_message(&props))),
+        Some(props) => Ok(Reply::Bucket(RpbGetBucketResp { props: props_message::to_message(&props) }.into())),
         None => Err(no_bucket_type(&bucket.bucket_type)),
     }
 }

@@ -1,8 +1,9 @@
 //! RpbGetBucketTypeReq and RpbSetBucketTypeReq (`riak-behaviour.md#bucket-properties`).
 
 use crate::api::pbc::message::Reply;
+use crate::api::pbc::message::generated::RpbGetBucketResp;
 use crate::api::pbc::message::generated::RpbGetBucketTypeReq;
-use crate::api::pbc::message::generated::extended::RpbSetBucketTypeReq;
+use crate::api::pbc::message::generated::RpbSetBucketTypeReq;
 use crate::api::pbc::service::Service;
 use crate::api::pbc::service::fields::required;
 use crate::api::pbc::service::refusal::{AskedBy, Defect, Refusal};
@@ -11,7 +12,7 @@ use crate::api::riak::props_message;
 pub(in crate::api::pbc::service) fn get(service: &Service, request: RpbGetBucketTypeReq) -> Result<Reply, Refusal> {
     let name = required(request.r#type);
     match service.engine.buckets().type_props(&name) {
-        Some(props) => Ok(Reply::bucket(props_message::to_message(&props))),
+        Some(props) => Ok(Reply::Bucket(RpbGetBucketResp { props: props_message::to_message(&props) }.into())),
         None => Err(Refusal::NoBucketType { bucket_type: Some(name), asked_by: AskedBy::Type }),
     }
 }

@@ -4,8 +4,8 @@
 use super::counter::increment;
 use super::operation::{Layout, operation};
 use super::{ambiguous, refusal, untyped};
+use crate::api::pbc::message::generated::DtUpdateReq;
 use crate::api::pbc::message::generated::DtUpdateResp;
-use crate::api::pbc::message::generated::extended::DtUpdateReq;
 use crate::api::pbc::message::value::{EncodedReply, ValueReply};
 use crate::api::pbc::message::{Reply, condition};
 use crate::api::pbc::service::fields::{quorum, timeout};
@@ -72,7 +72,7 @@ pub(in crate::api::pbc::service) async fn update(
     let update = Update { operation, context: request.context, options };
     let mut value = ReplyValue::new(data_type, ValueReply::Update, service.options.reply_size_bytes_max);
     let sink = return_body.then_some(&mut value as _);
-    let outcome = service.engine.update_with(&name, &bucket, update, &guarantees, sink, receipt).await;
+    let outcome = service.engine.update(&name, &bucket, update, &guarantees, sink, receipt).await;
     let outcome = outcome.map_err(|error| match error {
         EngineError::Update(UpdateError::FieldExists) => ambiguous::refuse(state.caller.peer),
         other => refused_in(&name.bucket)(other),

@@ -38,7 +38,7 @@ pub(in crate::api::pbc::service) async fn delete(
     };
     service
         .engine
-        .delete_with(&name, delete, &Guarantees::default(), receipt)
+        .delete(&name, delete, &Guarantees::default(), receipt)
         .await?
         .into_result()
         .map_err(|_| Refusal::Stale)?;

@@ -48,7 +48,7 @@ pub(in crate::api::pbc::service) async fn put(
     };
     let mut typed_value = ReplyValue::of_object(&service.engine, &name, &service.options)?;
     let sink = (!head).then_some(&mut typed_value as _);
-    let view = service.engine.put_with(&name, put, &Guarantees::default(), sink, receipt).await;
+    let view = service.engine.put(&name, put, &Guarantees::default(), sink, receipt).await;
     let view = view.map_err(|error| match error {
         EngineError::UpdateLimit(limit) => Refusal::Metadata(limit),
         other => other.into(),

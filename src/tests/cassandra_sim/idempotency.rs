@@ -1,0 +1,130 @@
+//! Increments with an idempotency key count once, whichever replicas their first attempt has reached.
+
+use std::time::Duration;
+
+use crate::api::pbc::message::Reply;
+use crate::store::cassandra::database::{Consistency, Database, DatabaseError, Part, Query, Slice, Table};
+use tokio::time::{Instant, sleep};
+
+use super::cluster::{Call, Cluster, Held, Message, Network, TestClock, settle};
+use super::front::Front;
+use crate::tests::requests::{counter, fetch, idempotency_key, update};
+
+const WRITE: Message = Message::Write(Table::Objects);
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// Their clocks are one minute before a full hour.
+async fn two(network: Network) -> [Front; 2] {
+    let (cluster, clock) = (Cluster::new(network, 0), TestClock::new(Instant::now(), MINUTE * (60 * 500_000 - 1)));
+    [Front::join(cluster.clone(), 0, clock.clone(), |_| {}).await, Front::join(cluster, 1, clock, |_| {}).await]
+}
+
+async fn increment(front: &Front, key: &str) -> Result<(), String> {
+    front.ask_with(&update("counters", "k", counter(1)), &idempotency_key(key)).await.map(drop)
+}
+
+async fn count(front: &Front) -> i64 {
+    let replies = front.ask(&fetch("counters", "k")).await.unwrap();
+    let [Reply::DtFetch(reply)] = &replies[..] else { panic!("{replies:?}") };
+    reply.value.as_ref().map_or(0, |value| value.counter_value())
+}
+
+/// Lets the first attempt time out, and loses some of its messages. Reads of a quorum then ask the replicas 0 and 1.
+async fn after_loss(lost: Held) -> [Front; 2] {
+    let fronts = two(Network::ByHand).await;
+    let cluster = &fronts[0].cluster;
+    cluster.ask([0, 1]);
+    cluster.hold(lost);
+    assert_eq!(increment(&fronts[0], "a").await, Err("timeout".into()));
+    cluster.lose_held().await;
+    cluster.release().await;
+    fronts
+}
+
+async fn expect_count(front: &Front, expected: i64) {
+    assert_eq!(count(front).await, expected);
+    front.cluster.repair();
+    assert_eq!(count(front).await, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_finds_a_write_on_one_replica_and_makes_one_that_has_reached_none() {
+    for lost in [(|_, replica, message| message == WRITE && replica < 2) as Held, |_, _, message| message == WRITE] {
+        for retried_at in 0..2 {
+            let fronts = after_loss(lost).await;
+            increment(&fronts[retried_at], "a").await.unwrap();
+            increment(&fronts[1 - retried_at], "a").await.unwrap();
+            expect_count(&fronts[1], 1).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_later_increment_does_not_replace_one_that_is_in_doubt() {
+    let [first, second] = after_loss(|_, replica, message| message == WRITE && replica < 2).await;
+    first.ask(&update("counters", "k", counter(10))).await.unwrap();
+    increment(&second, "a").await.unwrap();
+    expect_count(&second, 11).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_does_not_guess_while_a_replica_is_away() {
+    let [_first, second] = after_loss(|_, replica, message| message == WRITE && replica < 2).await;
+    let away = DatabaseError::Unavailable { wanted: 3, had: 2 };
+    second.link.fail(move |call| matches!(call, Call::Read(Consistency::All)).then(|| away.clone()));
+    assert_eq!(increment(&second, "a").await, Err("timeout".into()));
+    increment(&second, "b").await.unwrap();
+    second.link.fail(|_| None);
+    increment(&second, "a").await.unwrap();
+    expect_count(&second, 2).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn twins_at_two_servers_count_once_at_any_distance() {
+    let [first, second] = two(Network::Calm).await;
+    for front in [&first, &second] {
+        front.link.delay_reads(Duration::from_millis(2));
+        front.link.delay_writes(Duration::from_millis(3));
+    }
+    for distance in 0..25 {
+        let key = distance.to_string();
+        let later = async {
+            sleep(Duration::from_millis(distance)).await;
+            increment(&second, &key).await
+        };
+        assert_eq!(tokio::join!(increment(&first, &key), later), (Ok(()), Ok(())));
+    }
+    assert_eq!(count(&first).await, 25);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_lasts_for_its_retention_across_hours_and_then_leaves_no_row() {
+    let [first, second] = two(Network::Calm).await;
+    let rows = async || {
+        let mut rows = 0;
+        for partition in first.cluster.own_partitions() {
+            let of_keys = Slice::of(vec![Part::Number(7)]);
+            let query = Query { partition, rows: of_keys, among: Vec::new(), page_rows_max: 100, after: None };
+            rows += first.link.read(query, Consistency::Quorum, MINUTE).await.unwrap().rows.len();
+        }
+        rows
+    };
+    increment(&first, "a").await.unwrap();
+    sleep(MINUTE * 60).await;
+    increment(&second, "a").await.unwrap();
+    settle().await;
+    assert_eq!((count(&first).await, rows().await), (1, 2));
+    sleep(MINUTE * 20).await;
+    assert_eq!(rows().await, 0);
+    increment(&second, "a").await.unwrap();
+    assert_eq!(count(&first).await, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_may_wait_for_a_busy_object_for_longer_than_a_write_deadline() {
+    let [front, _] = two(Network::Calm).await;
+    front.link.delay_writes(Duration::from_millis(100));
+    let keys: Vec<_> = (0..60).map(|number| number.to_string()).collect();
+    futures_util::future::try_join_all(keys.iter().map(|key| increment(&front, key))).await.unwrap();
+    assert_eq!(count(&front).await, 60);
+}

@@ -1,0 +1,150 @@
+//! Tests large objects, long listings and bursts against the limits of the database and of time.
+
+use std::time::Duration;
+
+use crate::api::pbc::message::generated::DtFetchReq;
+use crate::api::pbc::message::{Reply, Request};
+use bytes::Bytes;
+use futures_util::future::join_all;
+
+use super::cluster::{MUTATION_BYTES_MAX, Network};
+use super::front::Front;
+use crate::tests::large::{bucket_query, buckets, change, keys, members, names_in};
+use crate::tests::requests::{delete, fetch, fetch_req, get, put, update, update_with};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+async fn add(front: &Front, members: &[Bytes], together: usize) {
+    for adds in members.chunks(together) {
+        assert_eq!(front.outcome(&update("sets", "k", change(adds.to_vec(), Vec::new()))).await, "ok");
+    }
+}
+
+/// The members of the set, and its context.
+async fn fetched(front: &Front) -> (Vec<Bytes>, Bytes) {
+    let Some(Reply::DtFetch(found)) = front.ask(&fetch("sets", "k")).await.unwrap().pop() else { panic!() };
+    (found.value.unwrap().set_value, found.context.unwrap())
+}
+
+/// The number of names in the replies to a listing or a query.
+async fn listed(front: &Front, request: Request) -> Result<usize, String> {
+    Ok(front.ask(&request).await?.iter().map(names_in).sum())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_listing_of_deleted_keys_has_the_timeout_of_its_request() {
+    let front = Front::start(Network::Calm).await;
+    for number in 0..1_200 {
+        front.ask(&put("default", "b", &number.to_string(), "v")).await.unwrap();
+        if number >= 10 {
+            front.ask(&delete("default", &number.to_string())).await.unwrap();
+        }
+    }
+    front.link.delay_reads(SECOND / 2);
+    assert_eq!(listed(&front, keys(60_000)).await, Ok(10));
+    assert_eq!(listed(&front, bucket_query()).await, Ok(10));
+    assert_eq!(listed(&front, buckets()).await, Ok(1));
+    assert_eq!(listed(&front, keys(6_000)).await, Err("timeout".into()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_buckets_are_listed_together_and_each_only_up_to_its_first_key() {
+    const BUCKETS: usize = 1_000;
+    let front = Front::start(Network::Calm).await;
+    for number in 0..BUCKETS {
+        front.ask(&put("default", &format!("b{number}"), &number.to_string(), "v")).await.unwrap();
+    }
+    front.link.delay_reads(SECOND / 20);
+    front.link.take_traffic();
+    assert_eq!(listed(&front, buckets()).await, Ok(BUCKETS));
+    let traffic = front.link.take_traffic();
+    assert!(traffic.requests < BUCKETS * 20, "{traffic:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_has_the_timeout_of_its_request() {
+    let front = Front::start(Network::Calm).await;
+    add(&front, &members(0..600, 8), 600).await;
+    front.link.delay_reads(SECOND * 11 / 2);
+    assert_eq!(fetched(&front).await.0.len(), 600);
+    assert_eq!(front.outcome(&get("default", "b", "k")).await, "ok");
+    let hurried = DtFetchReq { timeout: Some(3_000), ..fetch_req("sets", "k") };
+    assert_eq!(front.outcome(&Request::DtFetch(hurried)).await, "timeout");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_of_queries_waits_in_the_server_and_leaves_room_for_other_requests() {
+    let front = Front::start(Network::Calm).await;
+    front.ask(&put("default", "b", "k", "v")).await.unwrap();
+    front.link.delay_reads(SECOND / 5);
+    let hurried = Request::DtFetch(DtFetchReq { timeout: Some(300), ..fetch_req("sets", "k") });
+    let queries = join_all((0..200).map(|_| listed(&front, bucket_query())));
+    let beside = async {
+        tokio::time::sleep(SECOND / 10).await;
+        front.outcome(&hurried).await
+    };
+    assert_eq!(tokio::join!(queries, beside), (vec![Ok(1); 200], "ok".to_owned()));
+    let traffic = front.link.take_traffic();
+    assert!(traffic.reads_at_once_max < 200, "{traffic:?}");
+}
+
+/// A set with many small members and then large ones. One of the replicas that reads use has none of them.
+async fn set_that_a_replica_has_missed(small: usize, large: usize, bytes: usize) -> (Front, Vec<Bytes>) {
+    let front = Front::start(Network::ByHand).await;
+    let (small, large) = (members(0..small, 8), members(small..small + large, bytes));
+    add(&front, &small, 5_000).await;
+    add(&front, &large, 3).await;
+    front.cluster.lose_replica(1);
+    front.link.take_traffic();
+    (front, [small, large].concat())
+}
+
+#[tokio::test(start_paused = true)]
+async fn pages_are_limited_in_bytes_even_where_members_become_large() {
+    for (small, large, bytes) in [(0, 200, 100_000), (2_000, 20, 1 << 20)] {
+        let (front, members) = set_that_a_replica_has_missed(small, large, bytes).await;
+        assert!(fetched(&front).await.0 == members);
+        let traffic = front.link.take_traffic();
+        assert!(traffic.reads_failed == 0 && traffic.page_bytes_max < MUTATION_BYTES_MAX, "{traffic:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_members_without_spacers_are_read_with_a_replica_that_has_missed_them() {
+    let (front, members) = set_that_a_replica_has_missed(0, 200, 100_000).await;
+    front.cluster.lose_spacers();
+    assert!(fetched(&front).await.0 == members);
+    assert!(front.link.take_traffic().reads_failed > 0, "the first page is too large to be repaired");
+    // Once the server has met a page that is too large, it asks for no such page again.
+    fetched(&front).await;
+    front.link.take_traffic();
+    assert!(fetched(&front).await.0 == members);
+    let traffic = front.link.take_traffic();
+    assert!(traffic.page_bytes_max < MUTATION_BYTES_MAX / 2, "{traffic:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_member_takes_its_spacers_along() {
+    let front = Front::start(Network::Calm).await;
+    let large = members(0..3, 100_000);
+    add(&front, &large, 3).await;
+    let removal = change(Vec::new(), vec![large[0].clone(), large[2].clone()]);
+    front.ask(&update_with("sets", "k", removal, &fetched(&front).await.1)).await.unwrap();
+    assert!(fetched(&front).await.0 == large[1..2]);
+    front.ask(&update("sets", "k", change(Vec::new(), large[1..2].to_vec()))).await.unwrap();
+    front.link.take_traffic();
+    assert!(fetched(&front).await.0.is_empty());
+    assert_eq!(front.link.take_traffic().rows_read, 1, "only the head is left");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_update_that_is_too_large_is_refused_with_the_text_of_riak() {
+    let front = Front::start(Network::Calm).await;
+    let add = |key: &str, count| update("sets", key, change(members(0..count, 8), Vec::new()));
+    assert_eq!(front.outcome(&add("k", 59_000)).await, "{too_large,4194304}");
+    // Each statement repeats the key.
+    assert_eq!(front.outcome(&add(&"k".repeat(1_000), 20_000)).await, "{too_large,15728640}");
+    assert_eq!(front.link.take_traffic().changes, 0);
+    // Spacers do not count.
+    assert_eq!(front.outcome(&update("sets", "k", change(members(0..4, 1_040_000), Vec::new()))).await, "ok");
+}
