@@ -13,11 +13,12 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::{Engine, EngineError, NamesRequest};
 use crate::domain::feed::{Cursor, Event, Token, encode_bucket};
 use crate::domain::key::{BucketName, ObjectName, separator};
+use crate::store::FenceReason;
 use crate::store::change_log::ChangeLog;
 use crate::support::budget::SMALL_BYTES_MAX;
 use crate::support::fault;
 use crate::support::join::try_join_all;
-use crate::support::receipt::{Cause, Receipt, StoreError};
+use crate::support::receipt::{Receipt, StoreError};
 use crate::support::wall_clock;
 
 /// A page that finds few keys ends after so many reads of the store. All but the first ask for so many entries.
@@ -117,7 +118,7 @@ impl Engine {
         self.plain_props(&bucket)?;
         let token = match since {
             Since::Token(token) => token,
-            _ if self.is_replaced() => return Err(Cause::Replaced.error().into()),
+            _ if self.is_replaced() => return Err(StoreError::Replaced.into()),
             Since::Start | Since::Now => {
                 let (history, _) = self.feed_of(&bucket).ok_or(FeedError::Off)?;
                 let cursor = Cursor {
@@ -150,7 +151,7 @@ impl Engine {
     }
 
     fn is_replaced(&self) -> bool {
-        self.inner.store.abilities().fence.is_some_and(|fence| fence.cause() == Some(Cause::Replaced))
+        self.inner.store.abilities().fence.is_some_and(|fence| fence.cause() == Some(FenceReason::Replaced))
     }
 
     fn change_log(&self) -> Result<&dyn ChangeLog, StoreError> {

@@ -11,7 +11,7 @@ use crate::domain::object::ObjectError;
 use crate::domain::props::{Hook, PropsError};
 use crate::domain::quorum::QuorumError;
 use crate::support::budget::NoMemory;
-use crate::support::receipt::{Cause, DeadlineMistake, StoreError};
+use crate::support::receipt::{DeadlineMistake, StoreError};
 use crate::support::telemetry::request::Severity;
 
 /// Why an operation failed. Nothing of it was applied, unless the store failed while it was writing.
@@ -112,7 +112,7 @@ impl From<InvalidDeadline> for EngineError {
             InvalidDeadline::Unset => DeadlineMistake::Unset,
             InvalidDeadline::Other => DeadlineMistake::Other,
         };
-        Self::Store(Cause::InvalidDeadline { mistake }.error())
+        Self::Store(StoreError::InvalidDeadline { mistake })
     }
 }
 

@@ -18,7 +18,7 @@ use crate::domain::quorum::Level;
 use crate::domain::refusal::Refusal;
 use crate::store::used_keys::{Attempt, KeyLimits, KeyedWrite, Reserved};
 use crate::store::{Demand, Store};
-use crate::support::receipt::{Cause, Receipt};
+use crate::support::receipt::{Receipt, StoreError};
 use crate::support::telemetry::task::{self, AbortOnDropHandle};
 
 /// The pause between two searches for old keys is a quarter of their retention, but at least this.
@@ -117,9 +117,9 @@ impl Inner {
                 receipt.note_replayed();
                 Ok(Once::Repeated)
             }
-            Reserved::Used(UsedKey::IN_DOUBT) => Err(Cause::KeyInDoubt.error().into()),
+            Reserved::Used(UsedKey::IN_DOUBT) => Err(StoreError::KeyInDoubt.into()),
             Reserved::Used(stored) => {
-                let refusal = Refusal::decode(stored, write.fingerprint).ok_or_else(|| Cause::KeyReused.error())?;
+                let refusal = Refusal::decode(stored, write.fingerprint).ok_or(StoreError::KeyReused)?;
                 receipt.has_final_refusal = true;
                 Ok(Once::Refused(refusal))
             }

@@ -75,7 +75,7 @@ use crate::domain::selection::{LiveCells, Selection};
 use crate::store::used_keys::{Attempt, KeyLimits};
 use crate::store::{Demand, Snapshot, Store, StoreFuture};
 use crate::support::budget::MemoryBudget;
-use crate::support::receipt::{Cause, Receipt};
+use crate::support::receipt::Receipt;
 use crate::support::telemetry::measure::Measure;
 use crate::support::telemetry::metrics;
 use crate::support::telemetry::task::AbortOnDropHandle;
@@ -425,7 +425,7 @@ impl Inner {
         }
         // The data has moved to a store that would ignore the list.
         if context.listed().is_some() && self.store.abilities().datacenters.is_none() {
-            return Err(Cause::IncompleteContext.error().into());
+            return Err(StoreError::IncompleteContext.into());
         }
         self.clock.clamp(&mut context)?;
         self.store.note_seen(name, &context);

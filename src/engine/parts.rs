@@ -14,7 +14,7 @@ use crate::domain::part::{PartContext, Shown, Span, field_after, first_field, is
 use crate::domain::props::BucketProps;
 use crate::store::OpenObject;
 use crate::support::budget::{Allowance, SMALL_BYTES_MAX};
-use crate::support::receipt::{Cause, Receipt};
+use crate::support::receipt::{Receipt, StoreError};
 use crate::support::telemetry::operation::Operation;
 use crate::support::telemetry::tally;
 
@@ -67,7 +67,7 @@ impl Engine {
     ) -> Result<Option<ExpiringView>, EngineError> {
         receipt.memory = Allowance::small();
         match self.get_whole(name, sink, receipt).await {
-            Err(EngineError::Store(error)) if Cause::of(&error) == Some(Cause::NoMemory) => Ok(None),
+            Err(EngineError::Store(StoreError::NoMemory)) => Ok(None),
             view => view.map(Some),
         }
     }

@@ -113,9 +113,12 @@ impl Inner {
         let (inner, store) = (self.clone(), self.store.clone());
         let resolve = move |name: ObjectName| -> StoreFuture<'static, ()> {
             let inner = inner.clone();
-            Box::pin(
-                async move { inner.resolve_race(&name).await.map_err(|error| StoreError::failed(error.to_string())) },
-            )
+            Box::pin(async move {
+                inner.resolve_race(&name).await.map_err(|error| match error {
+                    EngineError::Store(error) => error,
+                    error => StoreError::failed(error.to_string()),
+                })
+            })
         };
         let recovering = async move {
             if let Some(recovery) = store.abilities().recovery {

@@ -13,7 +13,7 @@ use crate::domain::key::ObjectName;
 
 use crate::store::{CellPages, Demand, OpenObject, Seen, StoreFuture};
 use crate::support::budget::Allowance;
-use crate::support::receipt::{Cause, Receipt, StoreError};
+use crate::support::receipt::{Receipt, StoreError};
 
 impl Inner {
     /// Reads what [`Expiry::selections`] selects.
@@ -85,7 +85,7 @@ pub(super) fn unhurried<T>(
 ) -> Result<Option<T>, StoreError> {
     receipt.memory.patience = demand.timeout;
     match read {
-        Err(error) if Cause::of(&error) == Some(Cause::NoMemory) => Ok(None),
+        Err(StoreError::NoMemory) => Ok(None),
         read => read.map(Some),
     }
 }

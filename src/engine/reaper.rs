@@ -18,7 +18,7 @@ use crate::domain::context::CausalContext;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::store::pacing::RemovalPacer;
 use crate::support::join::join_all;
-use crate::support::receipt::{Cause, StoreError};
+use crate::support::receipt::StoreError;
 use crate::support::telemetry::task;
 use crate::support::wall_clock;
 
@@ -284,7 +284,7 @@ where
         for ((name, context), removed) in due.iter().zip(join_all(removals).await) {
             let Ok(Err(error)) = removed else { continue };
             match error {
-                EngineError::Store(error) if Cause::of(&error) == Some(Cause::DatacenterUnreachable) => {
+                EngineError::Store(StoreError::DatacenterUnreachable) => {
                     is_postponed |= !self.waiting.has(name) && self.waiting.add(name, context.clone());
                 }
                 EngineError::Timeout => self.waiting.missed.notify_one(),

@@ -7,7 +7,7 @@ use super::{EngineError, Inner};
 use crate::domain::props::BucketProps;
 use crate::domain::quorum::{self, Level, Quorum, QuorumError};
 use crate::domain::selection::LiveCells;
-use crate::support::receipt::{Cause, QuorumName, StoreError};
+use crate::support::receipt::{QuorumName, StoreError};
 
 /// The demands of a read. The bucket's properties replace missing ones.
 #[derive(Clone, Copy, Debug, Default)]
@@ -105,9 +105,9 @@ impl WriteOptions {
     /// buckets have no `dw`.
     pub(super) fn failure(&self, props: &BucketProps, error: EngineError) -> EngineError {
         let EngineError::Store(error) = error else { return error };
-        EngineError::Store(match Cause::of(&error) {
-            Some(Cause::Shortfall { quorum: QuorumName::Dw, wanted, had }) if props.is_write_once() => {
-                Cause::Shortfall { quorum: QuorumName::W, wanted, had }.error()
+        EngineError::Store(match error {
+            StoreError::Shortfall { quorum: QuorumName::Dw, wanted, had } if props.is_write_once() => {
+                StoreError::Shortfall { quorum: QuorumName::W, wanted, had }
             }
             _ => of_primaries(error, QuorumName::Pw, Level::meeting(props.n_val, [(self.pw, Quorum(props.pw))])),
         })
@@ -142,7 +142,7 @@ impl Inner {
 fn of_primaries(error: StoreError, quorum: QuorumName, primaries: Level) -> StoreError {
     match error {
         StoreError::Unavailable { wanted, had } if had > 0 && primaries.wanted > 0 => {
-            Cause::Shortfall { quorum, wanted, had }.error()
+            StoreError::Shortfall { quorum, wanted, had }
         }
         error => error,
     }

@@ -23,7 +23,7 @@ use crate::domain::props::BucketProps;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::transactions;
 use crate::store::used_keys::KeyedWrite;
-use crate::support::receipt::{Cause, Receipt};
+use crate::support::receipt::{Receipt, StoreError};
 use crate::support::telemetry::operation::Operation;
 
 pub(crate) const TRANSACTION_OBJECTS_MAX: usize = transactions::OBJECTS_MAX;
@@ -67,7 +67,7 @@ impl TransactionWrites {
         self.elements += elements;
         self.names_bytes = self.names_bytes.saturating_add(names_bytes);
         if self.elements > limits.elements_max || self.names_bytes > limits.names_size_bytes_max {
-            return Err(Cause::LargeTransaction { elements_max: limits.elements_max }.error().into());
+            return Err(StoreError::LargeTransaction { elements_max: limits.elements_max }.into());
         }
         self.writes.push((name, request));
         Ok(())

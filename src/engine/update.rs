@@ -28,7 +28,7 @@ use crate::domain::props::BucketProps;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::{Demand, OpenObject};
 use crate::support::budget::Allowance;
-use crate::support::receipt::{Cause, Receipt, StoreError};
+use crate::support::receipt::{Receipt, StoreError};
 use crate::support::telemetry::operation::Operation as Timed;
 use crate::support::telemetry::tally;
 
@@ -312,11 +312,7 @@ impl UpdateChange<'_> {
     async fn prepare_edit(&mut self, write: &Write<'_>) -> Result<(), EngineError> {
         let timeout = if write.may_wait_for_memory { write.demand.timeout } else { Duration::ZERO };
         let reserved = match write.engine.inner.reserve_for_edit(write.name, Demand { timeout, ..write.demand }).await {
-            Err(EngineError::Store(error))
-                if !write.may_wait_for_memory && Cause::of(&error) == Some(Cause::NoMemory) =>
-            {
-                None
-            }
+            Err(EngineError::Store(StoreError::NoMemory)) if !write.may_wait_for_memory => None,
             reserved => reserved?,
         };
         match reserved {
@@ -325,7 +321,7 @@ impl UpdateChange<'_> {
                 self.elements += cells;
             }
             None if may_rewrite(write.engine) => {}
-            None => return Err(Cause::MapTooLarge.error().into()),
+            None => return Err(StoreError::MapTooLarge.into()),
         }
         Ok(())
     }

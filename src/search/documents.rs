@@ -8,7 +8,7 @@ use crate::domain::key::ObjectName;
 use crate::engine::{EngineError, ObjectView, SearchFeed};
 use crate::search::solr::{DataTypeExtractor, Documents, Schema};
 use crate::support::budget::{Allowance, Pool};
-use crate::support::receipt::{Cause, Receipt, StoreError};
+use crate::support::receipt::{Receipt, StoreError};
 use crate::support::telemetry::task;
 
 /// An object is tried with each of these in turn.
@@ -35,9 +35,7 @@ pub(super) async fn read(
     size: Size,
 ) -> Result<Option<Extracted>, EngineError> {
     match task::caught("the extraction of a document", extract(feed, schema, name, size)).await {
-        Ok(Err(EngineError::Store(error))) if size == Size::Small && Cause::of(&error) == Some(Cause::NoMemory) => {
-            Ok(None)
-        }
+        Ok(Err(EngineError::Store(StoreError::NoMemory))) if size == Size::Small => Ok(None),
         Ok(Err(error @ (EngineError::Update(_) | EngineError::Store(StoreError::Damaged { .. })))) => {
             Ok(Some(Err(error.to_string())))
         }

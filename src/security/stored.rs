@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 use super::password::SALT_BYTES;
 use super::{Algorithm, Directory, PasswordError, PasswordHash, Refusal, Rights, TlsSupport};
 use crate::store::{Backoff, Records, SECURITY_RECORD, SharedRecords, StoreBase};
-use crate::support::receipt::{Cause, Receipt, StoreError};
+use crate::support::receipt::{Receipt, StoreError};
 use crate::support::telemetry::task;
 
 /// The key of the record. There is only one record, so that each change is atomic.
@@ -246,7 +246,7 @@ impl Security {
             match writing.await.unwrap_or(Err(StoreError::Closed)) {
                 Err(StoreError::Overtaken) => backoff.wait().await?,
                 Err(StoreError::Unanswered { .. } | StoreError::Overloaded) => {
-                    return Err(Cause::ChangeInDoubt.error().into());
+                    return Err(StoreError::ChangeInDoubt.into());
                 }
                 written => return Ok(written?),
             }

@@ -21,7 +21,7 @@ use crate::domain::expiry::{Expiry, Lifetime};
 use crate::domain::idempotency::UsedKey;
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::support::receipt::{Cause, Receipt, StoreError};
+use crate::support::receipt::{Receipt, StoreError};
 use crate::support::telemetry::top::snapshot::DiskUsage;
 
 /// The abilities of a store.
@@ -72,7 +72,7 @@ impl<'a> Abilities<'a> {
     /// # Errors
     /// When the store has none.
     pub(crate) fn transactions(self) -> Result<&'a dyn Transactions, StoreError> {
-        self.transactions.ok_or_else(|| Cause::NoTransactions.error())
+        self.transactions.ok_or(StoreError::NoTransactions)
     }
 
     /// Waits until the fence is open, if there is one.

@@ -6,16 +6,35 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::support::receipt::{Cause, StoreError};
+use crate::support::receipt::StoreError;
 
 const DRAIN_INTERVAL: Duration = Duration::from_millis(1);
+
+/// Why a fence is closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FenceReason {
+    /// The server follows an archive.
+    Standby,
+    /// A standby of the server's archive was promoted.
+    Replaced,
+}
+
+impl FenceReason {
+    /// The error of a refused write.
+    pub(crate) fn error(self) -> StoreError {
+        match self {
+            Self::Standby => StoreError::Standby,
+            Self::Replaced => StoreError::Replaced,
+        }
+    }
+}
 
 /// Every write for a client or in the background must [enter](Self::enter) first. The writes of an archive do not.
 #[derive(Default)]
 pub(crate) struct Fence {
     is_closed: AtomicBool,
     writing: AtomicUsize,
-    cause: watch::Sender<Option<Cause>>,
+    cause: watch::Sender<Option<FenceReason>>,
     allows_stale_reads: bool,
 }
 
@@ -34,8 +53,8 @@ impl Fence {
     pub(crate) fn check_fresh(&self) -> Result<(), StoreError> {
         match (!self.allows_stale_reads && self.is_closed.load(Ordering::SeqCst)).then(|| self.cause()).flatten() {
             None => Ok(()),
-            Some(Cause::Standby) => Err(Cause::StaleStandby.error()),
-            Some(_) => Err(Cause::StaleFormerPrimary.error()),
+            Some(FenceReason::Standby) => Err(StoreError::StaleStandby),
+            Some(FenceReason::Replaced) => Err(StoreError::StaleFormerPrimary),
         }
     }
 
@@ -52,11 +71,11 @@ impl Fence {
     }
 
     /// Why it is closed, if it is.
-    pub(crate) fn cause(&self) -> Option<Cause> {
+    pub(crate) fn cause(&self) -> Option<FenceReason> {
         *self.cause.borrow()
     }
 
-    pub(crate) fn close(&self, cause: Cause) {
+    pub(crate) fn close(&self, cause: FenceReason) {
         self.cause.send_replace(Some(cause));
         self.is_closed.store(true, Ordering::SeqCst);
     }

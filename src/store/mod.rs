@@ -98,7 +98,7 @@ pub(crate) use self::abilities::{
     Recovery, Replication, ResolveRace, Scan, SharedRecords,
 };
 pub(crate) use self::backoff::Backoff;
-pub(crate) use self::fence::Fence;
+pub(crate) use self::fence::{Fence, FenceReason};
 pub(crate) use self::grant::Grant;
 
 pub(crate) use crate::support::{receipt::StoreError, telemetry::measure::DurableCounts};

@@ -5,7 +5,7 @@ use serde::Deserialize;
 
 use crate::domain::atomix::PartitionSet;
 use crate::domain::expiry_rules::RULE_RECORDS;
-use crate::support::receipt::{Cause, StoreError};
+use crate::support::receipt::StoreError;
 
 // These belong to the data.
 /// Bucket types.
@@ -77,7 +77,7 @@ pub(crate) fn check_one_moment(standby: Option<&Bytes>) -> Result<(), StoreError
         is_promoted: bool,
     }
     match standby.and_then(|record| serde_json::from_slice(record).ok()) {
-        Some(Following { is_resyncing: true, is_promoted: false }) => Err(Cause::Resyncing.error()),
+        Some(Following { is_resyncing: true, is_promoted: false }) => Err(StoreError::Resyncing),
         _ => Ok(()),
     }
 }

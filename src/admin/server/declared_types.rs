@@ -10,7 +10,7 @@ use crate::admin::control::props_warnings::{index_warning, missing_index, unreac
 use crate::admin::control::{creation_refusal, declared_type};
 use crate::engine::{Buckets, CreateError, DeclaredType, EngineError};
 use crate::store::Fence;
-use crate::support::receipt::{Cause, StoreError};
+use crate::support::receipt::StoreError;
 
 /// Declarations that are valid by themselves.
 pub(super) struct DeclaredTypes(Vec<(Declaration, DeclaredType)>);
@@ -91,7 +91,7 @@ impl DeclaredTypes {
 
 /// Returns whether a change failed because of a network partition, which must not keep a server from starting.
 fn warn_if_partitioned(error: &StoreError) -> bool {
-    let is_partitioned = Cause::of(error) == Some(Cause::DatacenterUnreachable);
+    let is_partitioned = *error == StoreError::DatacenterUnreachable;
     if is_partitioned {
         tracing::warn!(
             "the configured bucket types differ from the stored ones, which cannot be changed while a datacenter is \

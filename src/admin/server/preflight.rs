@@ -77,7 +77,7 @@ pub(crate) async fn check_config(settings: &Settings) -> Result<Vec<String>, Ser
     }
     match config.data_dir.read_dir() {
         Err(cause) if cause.kind() != ErrorKind::NotFound => {
-            Err(ServerError::DataDir { data_dir: config.data_dir.clone(), cause }.into())
+            Err(ServerError::DataDir { data_dir: config.data_dir.clone(), cause })
         }
         _ => Ok(warnings),
     }

@@ -15,7 +15,7 @@ use crate::engine::atomix::Maps;
 use crate::group::Group;
 use crate::search::Search;
 use crate::support::net::{Budget, Protocol, connection_limit};
-use crate::support::receipt::Cause;
+use crate::support::receipt::StoreError;
 use crate::support::telemetry::health::{Health, Look, Notice};
 use crate::support::telemetry::measure::Measure;
 use crate::support::telemetry::metrics;
@@ -47,10 +47,7 @@ impl Parts {
         }
         if writes_archive {
             let archive = self.archive.clone();
-            checks.push((
-                "primary",
-                Box::new(move || archive.is_replaced().then(|| Cause::Replaced.error().to_string())),
-            ));
+            checks.push(("primary", Box::new(move || archive.is_replaced().then(|| StoreError::Replaced.to_string()))));
         }
         let (group, archive, search) = (self.group.clone(), self.archive.clone(), self.search.clone());
         let health = Health::noting(checks, Box::new(move || group.as_ref().map(|group| group.status().summary())));

@@ -11,12 +11,13 @@ use super::options::{map_options, store_options};
 use crate::admin::config::{Config, Settings, StoreKind};
 use crate::backup::archive::{Following, LineageFile};
 use crate::domain::dot::{ActorId, Time};
+use crate::store::FenceReason;
 use crate::store::cassandra::CassandraStore;
 use crate::store::embedded::{Backlog, Durability, EmbeddedStore, Idleness};
 use crate::store::maps::MapStore;
 use crate::store::{Fence, Store, StoreBase, records};
 use crate::support::fault;
-use crate::support::receipt::{Cause, Receipt};
+use crate::support::receipt::Receipt;
 use crate::support::telemetry::task::AbortOnDropHandle;
 
 /// An open store.
@@ -82,11 +83,11 @@ impl OpenStore {
             drop(objects.put_record(records::STANDBY.into(), None, None, &mut Receipt::default()).await);
         }
         if store.following.as_ref().is_some_and(|following| !following.is_promoted) {
-            store.fence.close(Cause::Standby);
+            store.fence.close(FenceReason::Standby);
             return Ok(store);
         }
         if store.lineage.is_replaced() {
-            store.fence.close(Cause::Replaced);
+            store.fence.close(FenceReason::Replaced);
         }
         // The log of a restored store must start at its branch point. If this fails, the shipper reports it.
         let is_unstarted = |it: &&Arc<Backlog>| it.state().shipped.is_none() && store.lineage.is_new_history();

@@ -25,7 +25,7 @@ use crate::domain::atomix::{Condition, MapKey, Partition, Versioned};
 use crate::engine::atomix::{MapError, Maps};
 use crate::security::{Access, Permission};
 use crate::support::budget::{Allowance, NoMemory, Pool};
-use crate::support::receipt::{Cause, Receipt, StoreError};
+use crate::support::receipt::{Receipt, StoreError};
 
 pub(super) struct MapServer {
     pub(super) maps: Maps,
@@ -85,8 +85,8 @@ impl MapServer {
     /// The status for a failed mutation. If the store takes no more writes, this also reports it to the health service.
     async fn refuse(&self, partition: Partition, error: MapError) -> Status {
         use StoreError::{Closed, Failed, ReadOnly};
-        // A full disk or a fence may pass, so they are left to the regular look at the health.
-        if matches!(&error, MapError::Store(error @ (Closed | Failed { .. } | ReadOnly { .. })) if !error.is_disk_full() && Cause::of(error).is_none())
+        // A full disk may pass, so the regular health check reports it.
+        if matches!(&error, MapError::Store(error @ (Closed | Failed { .. } | ReadOnly { .. })) if !error.is_disk_full())
         {
             for service in ["", MAP_SERVICE] {
                 self.health.set_service_status(service, ServingStatus::NotServing).await;

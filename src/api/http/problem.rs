@@ -23,7 +23,7 @@ use crate::domain::precondition::Unmet;
 use crate::engine::{EngineError, FeedError, InspectError, WatchError};
 use crate::search::{IndexError, SearchError};
 use crate::security::NoAccess;
-use crate::support::receipt::{Cause, ErrorClass, RefusedFor, StoreError};
+use crate::support::receipt::{ErrorClass, RefusedFor, StoreError};
 use crate::support::telemetry::request::Severity;
 use crate::support::telemetry::task::Panicked;
 
@@ -168,11 +168,7 @@ impl Problem {
             | EngineError::MustAllowMult => Code::CONFLICT,
             EngineError::NoDataType | EngineError::DataTypeMismatch { .. } => Code::WRONG_TYPE,
             EngineError::Context(_) | EngineError::TooManyActors(_) => Code::INVALID,
-            EngineError::Store(error)
-                if Cause::of(error) == Some(Cause::RefusedBefore { fault: RefusedFor::NotPresent }) =>
-            {
-                Code::NOT_PRESENT
-            }
+            EngineError::Store(StoreError::RefusedBefore { fault: RefusedFor::NotPresent }) => Code::NOT_PRESENT,
             EngineError::Store(error) => match error.class() {
                 ErrorClass::Invalid => Code::INVALID,
                 ErrorClass::KeyReused => Code::KEY_REUSED,

@@ -1,7 +1,7 @@
 //! Riak's words for the failures of a store.
 
 use crate::engine::EngineError;
-use crate::support::receipt::{Cause, StoreError};
+use crate::support::receipt::StoreError;
 
 /// The text of a failure. If Riak has none for it, this is the store's own.
 pub(crate) fn store_error(error: &StoreError) -> String {
@@ -22,7 +22,7 @@ pub(crate) fn riak_text(error: &StoreError) -> Option<String> {
         StoreError::Overloaded => "overload".into(),
         StoreError::TooLarge { size_bytes_max } => format!("{{too_large,{size_bytes_max}}}"),
         _ => {
-            let Cause::Shortfall { quorum, wanted, had } = Cause::of(error)? else { return None };
+            let StoreError::Shortfall { quorum, wanted, had } = *error else { return None };
             format!("{{{quorum}_val_unsatisfied,{wanted},{had}}}")
         }
     })

@@ -6,7 +6,7 @@ use super::replica::Replica;
 use super::shipper::lag_max;
 use super::storage::Storage;
 use super::time::Moment;
-use crate::support::receipt::Cause;
+use crate::store::FenceReason;
 use crate::support::sorting::DynSort;
 use crate::support::telemetry::health::Notice;
 use crate::support::telemetry::measure::Measure;
@@ -18,9 +18,9 @@ const NOT_EXCLUSIVE: &str =
 pub(super) fn staleness(server: &Server<Replica>) -> Option<String> {
     let status = server.status();
     match server.local.fence().cause()? {
-        Cause::Standby if status.obstacle.is_some() => status.obstacle.as_ref().map(ToString::to_string),
-        Cause::Standby if !status.has_checked => Some("the standby is catching up with the archive".to_owned()),
-        Cause::Standby => (status.complete_at.age() > lag_max(server.options.interval))
+        FenceReason::Standby if status.obstacle.is_some() => status.obstacle.as_ref().map(ToString::to_string),
+        FenceReason::Standby if !status.has_checked => Some("the standby is catching up with the archive".to_owned()),
+        FenceReason::Standby => (status.complete_at.age() > lag_max(server.options.interval))
             .then(|| format!("the standby is {} behind the archive", status.complete_at.age_text())),
         replaced => Some(replaced.error().to_string()),
     }

@@ -16,7 +16,7 @@ use super::record::Reason;
 use super::replica::{Applier, Replica};
 use super::report;
 use super::storage::Storage;
-use crate::support::receipt::Cause;
+use crate::store::FenceReason;
 use crate::support::telemetry::health::Notice;
 use crate::support::telemetry::measure::Measure;
 
@@ -92,7 +92,7 @@ impl Roles {
     pub(crate) async fn stop(&self) {
         if let Some((server, orders)) = &self.running
             && let Some(shipper) = &server.local.shipper
-            && self.write_refusal() != Some(Cause::Standby)
+            && self.write_refusal() != Some(FenceReason::Standby)
         {
             let (reply, replied) = oneshot::channel();
             drop(orders.send(Order::Stop(reply)).await);
@@ -162,12 +162,12 @@ impl Roles {
         self.server().is_none_or(Server::is_current_primary)
     }
 
-    fn write_refusal(&self) -> Option<Cause> {
+    fn write_refusal(&self) -> Option<FenceReason> {
         self.server()?.local.fence().cause()
     }
 
     pub(crate) fn is_replaced(&self) -> bool {
-        self.write_refusal() == Some(Cause::Replaced)
+        self.write_refusal() == Some(FenceReason::Replaced)
     }
 
     /// Makes the server accept writes.

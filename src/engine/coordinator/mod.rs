@@ -29,7 +29,7 @@ use crate::domain::refusal::{Reason, Refusal};
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::used_keys::KeyedWrite;
 use crate::store::{Demand, OtherDatacenters, Replication};
-use crate::support::receipt::{Cause, Receipt, RefusedFor, StoreError};
+use crate::support::receipt::{Receipt, RefusedFor, StoreError};
 
 /// How a write has ended.
 #[must_use]
@@ -76,7 +76,7 @@ impl<'a> Coordinator<'a> {
             match Box::pin(reserving).await {
                 // An invalid update reports its validation error instead. Other key errors may hide an applied attempt.
                 Err(EngineError::Store(error))
-                    if Cause::of(&error) == Some(Cause::KeyReused) && validated.is_err() && write.kind.is_update() => {}
+                    if error == StoreError::KeyReused && validated.is_err() && write.kind.is_update() => {}
                 reserved => self.key = reserved?,
             }
         }
@@ -299,7 +299,7 @@ fn refused_before(reason: Reason, conditions: &Conditions) -> Result<Unmet, Engi
         Reason::OverLimit => RefusedFor::OverLimit,
         _ => RefusedFor::Conflict,
     };
-    reason.unmet(conditions).ok_or_else(|| Cause::RefusedBefore { fault }.error().into())
+    reason.unmet(conditions).ok_or_else(|| StoreError::RefusedBefore { fault }.into())
 }
 
 /// Adds the cells that [`may_have_expired`] needs.

@@ -13,7 +13,7 @@ use crate::engine::object_locks::ObjectLock;
 use crate::engine::{EngineError, Inner};
 use crate::store::write_budget::WritePermit;
 use crate::store::{Demand, PreparedClaim};
-use crate::support::receipt::Cause;
+use crate::support::receipt::StoreError;
 
 /// The right to write an object: its lock, and room in the store for the write.
 pub(in crate::engine) struct ObjectPermit<'a> {
@@ -130,7 +130,7 @@ impl Inner {
                     self.bare_permit(name, brought_bytes, if demand.is_conditional { demand } else { removal }).await?;
                 match outcome {
                     // The unreachable datacenter may have renewed the object, so it stays.
-                    Err(error) if !must_remove && Cause::of(&error) == Some(Cause::DatacenterUnreachable) => {
+                    Err(error) if !must_remove && error == StoreError::DatacenterUnreachable => {
                         break;
                     }
                     outcome => outcome?,

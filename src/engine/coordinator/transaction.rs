@@ -23,7 +23,7 @@ use crate::engine::read_view::ReadView;
 use crate::engine::{Engine, EngineError};
 use crate::store::used_keys::KeyedWrite;
 use crate::support::fault;
-use crate::support::receipt::{Cause, Receipt, StoreError};
+use crate::support::receipt::{Receipt, StoreError};
 use crate::support::telemetry::tally;
 
 /// The limit on the memory of the rows that a transaction changes. These depend on the stored data too.
@@ -61,10 +61,7 @@ impl Aborted {
     /// The refusal to store, if the stored data has caused it.
     fn final_refusal(&self) -> Option<Refusal> {
         let reason = match &self.reason {
-            Err(EngineError::Store(StoreError::TooLarge { .. })) => Reason::OverLimit,
-            Err(EngineError::Store(error)) if matches!(Cause::of(error), Some(Cause::ManyRows { .. })) => {
-                Reason::OverLimit
-            }
+            Err(EngineError::Store(StoreError::TooLarge { .. } | StoreError::ManyRows { .. })) => Reason::OverLimit,
             reason => final_reason(reason.as_ref())?,
         };
         Some(Refusal { entry: self.entry.map_or(u8::MAX, |entry| entry as u8), reason })
@@ -233,7 +230,7 @@ impl<'e, 'a> Transaction<'e, 'a> {
                 let expiry = (&write.expiry, Duration::ZERO);
                 match inner.remove_expired(write.name, expiry, Time::default(), write.demand).await? {
                     Removal::Gone => Ok(()),
-                    Removal::Alive | Removal::Undecided => Err(EngineError::from(Cause::WrongClock.error())),
+                    Removal::Alive | Removal::Undecided => Err(EngineError::from(StoreError::WrongClock)),
                 }
             };
             Box::pin(removing).await.map_err(Aborted::at(at))?;

@@ -9,7 +9,7 @@ use crate::domain::key::ObjectName;
 use crate::domain::props::BucketProps;
 use crate::engine::{EngineError, Inner};
 use crate::support::join::join_all;
-use crate::support::receipt::{Cause, Receipt, StoreError};
+use crate::support::receipt::{Receipt, StoreError};
 use crate::support::wall_clock;
 
 /// Without a feed, an object stays this long after it has expired. Another server may have begun to renew it in its last
@@ -93,7 +93,7 @@ impl Inner {
             Ok(Removal::Gone) => return Ok(None),
             Ok(Removal::Alive | Removal::Undecided) => {}
             // The unreachable datacenter may have renewed the object.
-            Err(EngineError::Store(error)) if Cause::of(&error) == Some(Cause::DatacenterUnreachable) => {}
+            Err(EngineError::Store(StoreError::DatacenterUnreachable)) => {}
             Err(error) => report(Err(error)),
         }
         Ok(Some(retry(name, now, overdue)))

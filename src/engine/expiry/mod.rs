@@ -21,7 +21,7 @@ use crate::domain::props::BucketProps;
 use crate::domain::search::IndexRecord;
 use crate::domain::selection::LiveCells;
 use crate::store::{Demand, ObjectState, Seen};
-use crate::support::receipt::{Cause, Receipt, StoreError};
+use crate::support::receipt::{Receipt, StoreError};
 use crate::support::telemetry::health::Notice;
 use crate::support::wall_clock;
 
@@ -128,7 +128,7 @@ impl Inner {
     /// write's result must not call this, because the error says that nothing was written.
     #[inline]
     pub(super) fn check_clock(&self, expiry: &Expiry) -> Result<(), StoreError> {
-        if !expiry.is_on() || self.has_reliable_clock() { Ok(()) } else { Err(Cause::WrongClock.error()) }
+        if !expiry.is_on() || self.has_reliable_clock() { Ok(()) } else { Err(StoreError::WrongClock) }
     }
 
     pub(super) fn expired_count(&self) -> u64 {
@@ -193,7 +193,7 @@ impl Inner {
             // The removal cannot be undone, so a recent jump of the clock must not be its only reason.
             let is_older = wall_clock::suspect_since().is_some_and(|jump| lifetime.written < jump);
             if is_older && lifetime.is_alive(self.cautious_time()) {
-                return Err(Cause::WrongClock.error().into());
+                return Err(StoreError::WrongClock.into());
             }
             let cutoff = |time: Time| Duration::from_micros(time.0).saturating_sub(margin);
             if known_until.is_some_and(|time| cutoff(time) <= renewable_until) && lifetime.is_alive(cutoff(consulted)) {

@@ -11,7 +11,7 @@ use crate::domain::key::ObjectName;
 use crate::domain::object_size::content_bytes;
 use crate::engine::{Engine, EngineError, ExpiringView};
 use crate::store::Seen;
-use crate::support::receipt::{Cause, Receipt};
+use crate::support::receipt::{Receipt, StoreError};
 
 /// The most bytes of names, values and metadata in a small object.
 const SMALL_BYTES_MAX: usize = 32 * 1024;
@@ -88,7 +88,7 @@ impl Engine {
             }
             Ok(view) => Ok(State::Small(view, value.builder.finish())),
             Err(EngineError::ValueTooLarge) => Ok(State::Large(Some(data_type), stamp.expires_at)),
-            Err(EngineError::Store(error)) if Cause::of(&error) == Some(Cause::NoMemory) => {
+            Err(EngineError::Store(StoreError::NoMemory)) => {
                 Ok(State::Large(stamp.has_data_type.then_some(data_type), stamp.expires_at))
             }
             Err(error) => Err(error),

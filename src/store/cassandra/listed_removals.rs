@@ -13,7 +13,7 @@ use crate::domain::floor::{Floor, FloorTarget};
 use crate::domain::key::ObjectName;
 use crate::domain::selection::Selection;
 use crate::support::join::try_join_all;
-use crate::support::receipt::{Cause, StoreError};
+use crate::support::receipt::StoreError;
 
 const STREAMS_TOGETHER: usize = 32;
 
@@ -32,7 +32,7 @@ impl ListedRemovals {
     /// Finds the listed cells at the places of a delta's floors.
     ///
     /// # Errors
-    /// [`Cause::IncompleteContext`] if the context cannot tell whether its client was shown a cell at such a place.
+    /// [`StoreError::IncompleteContext`] if the context cannot tell whether its client was shown a cell at such a place.
     pub(super) async fn find(
         reader: &Reader,
         name: &ObjectName,
@@ -47,7 +47,7 @@ impl ListedRemovals {
             return Ok(found);
         };
         let is_listed = |cell: &Cell| match !context.covers(cell.dot) && listed.may_contain(&cell.key, cell.dot) {
-            true if !listed.is_complete() => Err(Cause::IncompleteContext.error()),
+            true if !listed.is_complete() => Err(StoreError::IncompleteContext),
             is_listed => Ok(is_listed),
         };
         for floor in floors {

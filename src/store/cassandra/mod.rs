@@ -121,7 +121,7 @@ use crate::store::{
     Abilities, Deadlines, Demand, Fence, Grant, Layout, ObjectState, OpenObject, Records, Resolve, Seen, Snapshot,
     Store, StoreBase, StoreFuture,
 };
-use crate::support::receipt::{Cause, Receipt, StoreError};
+use crate::support::receipt::{Receipt, StoreError};
 use crate::support::telemetry::health::RESUMES_BY_ITSELF;
 use crate::support::telemetry::measure::{DurableCounts, Measure};
 use crate::support::telemetry::task;
@@ -380,7 +380,7 @@ impl CassandraStore {
             None => claiming.await,
         };
         claimed.map(Some).map_err(|error| match error {
-            StoreError::Unanswered { .. } => Cause::NotClaimed.error(),
+            StoreError::Unanswered { .. } => StoreError::NotClaimed,
             error => error,
         })
     }
@@ -426,11 +426,11 @@ impl CassandraStore {
                     drop(flight);
                     Box::pin(self.settle_pending(markers, effort)).await?;
                     // The read may have missed the pending updates.
-                    return Err(Cause::NotClaimed.error());
+                    return Err(StoreError::NotClaimed);
                 }
             }
             if !claim.lasts(self.write_deadline(true)) {
-                return Err(Cause::NotClaimed.error());
+                return Err(StoreError::NotClaimed);
             }
         }
         match delta {

@@ -23,7 +23,7 @@ use super::rows;
 use super::sections::SERVERS;
 use crate::store::records::is_dumped;
 use crate::store::{Records, SharedRecords, StoreFuture};
-use crate::support::receipt::{Cause, StoreError};
+use crate::support::receipt::StoreError;
 use crate::support::sorting::CollectTree;
 
 /// When a server has not reached the database for this time, its records may be out of date.
@@ -214,7 +214,7 @@ impl RecordKeeper {
             after: None,
         };
         let read = topology.read_from(probe, Replicas::EachQuorum, REMOTE_TIMEOUT).await;
-        read.map(drop).map_err(|_| Cause::DatacenterUnreachable.error())
+        read.map(drop).map_err(|_| StoreError::DatacenterUnreachable)
     }
 
     /// Chooses the keyspace of a bucket type, unless it has one.

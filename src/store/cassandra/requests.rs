@@ -17,7 +17,7 @@ use super::page_size::{self, FIRST_ROWS, PageSize};
 use super::read_hints::ReadHints;
 use crate::domain::dot::Time;
 use crate::support::join::join_all;
-use crate::support::receipt::{Cause, QuorumName, StoreError};
+use crate::support::receipt::{QuorumName, StoreError};
 use crate::support::telemetry::work;
 
 /// The greatest number of attempts for a request.
@@ -202,7 +202,7 @@ fn told(error: DatabaseError, quorum: QuorumName) -> StoreError {
         error => return error.told(true),
     };
     tracing::warn!(%error, "replicas have failed");
-    Cause::Shortfall { quorum, wanted, had }.error()
+    StoreError::Shortfall { quorum, wanted, had }
 }
 
 /// Reads the rows of a slice page by page.

@@ -17,7 +17,7 @@ use crate::domain::key::{BucketName, ObjectName};
 use crate::store::{OpenObject, RegisterOf, Snapshot, StoreFuture};
 use crate::support::budget::Allowance;
 use crate::support::join::join_all;
-use crate::support::receipt::{Cause, StoreError};
+use crate::support::receipt::StoreError;
 
 /// How many keys or buckets are read at a time.
 const TOGETHER: usize = 1_000;
@@ -84,7 +84,7 @@ impl AllObjects {
             Ok(look) if !look.values.iter().any(is_unread) => look,
             _ => match self.reader.look(&name, Some(memory), effort()).await {
                 // The backup reports that it may lack writes of the unreachable datacenter.
-                Err(error) if Cause::of(&error) == Some(Cause::DatacenterUnreachable) => {
+                Err(StoreError::DatacenterUnreachable) => {
                     self.reader.look_at_whole_values(&name, memory, effort()).await?
                 }
                 look => look?,

@@ -35,7 +35,7 @@ use crate::domain::feed::{Event, InFeeds};
 use crate::domain::floor::FloorTarget;
 use crate::domain::key::ObjectName;
 use crate::store::Fence;
-use crate::support::receipt::{Cause, StoreError};
+use crate::support::receipt::StoreError;
 use crate::support::telemetry::task;
 
 /// The greatest size of one change of a partition, without spacers. This is a quarter of Cassandra's default limit.
@@ -284,7 +284,7 @@ impl Writer {
         let search = Box::pin(ListedRemovals::find(&self.reader, name, delta, &siblings, *effort));
         let listed = timeout(self.reader.bounds.write_deadline / 2, search)
             .await
-            .map_err(|_| Cause::IncompleteContext.error())??;
+            .map_err(|_| StoreError::IncompleteContext)??;
         if listed.needs_sweep {
             self.unfinished.abandon(delta.dot.time);
         }

@@ -10,7 +10,7 @@ use super::tree::Tree;
 use super::tree::blocks::{SHORT_KEY_BYTES_MAX, pinned_bytes};
 use super::tree::changes::Changes;
 use super::tree::view::View;
-use crate::support::receipt::{Cause, StoreError};
+use crate::support::receipt::StoreError;
 
 /// Unflushed rows, and new versions of existing rows, may take the indexes to this multiple of their limit.
 const OVERSHOOT_TIMES_MAX: u64 = 3;
@@ -88,7 +88,7 @@ impl LongKeys {
         let is_exempt = added_bytes <= if deletes { REMOVAL_BYTES_MAX } else { 0 };
         if (overshoots && !is_exempt) || ((is_full || overshoots) && adds_long_key(tree, changes)?) {
             self.has_refused.store(true, Ordering::Relaxed);
-            return Err(Cause::LongNames { bytes_max: SHORT_KEY_BYTES_MAX }.error());
+            return Err(StoreError::LongNames { bytes_max: SHORT_KEY_BYTES_MAX });
         }
         Ok(())
     }

@@ -21,7 +21,7 @@ use crate::store::pacing::{Pacer, slack};
 use crate::store::used_keys::{Attempt, KeyLimits, KeyedWrite, Reserved, UsedKeys};
 use crate::store::{Demand, Resolve, StoreFuture};
 use crate::support::receipt::watermark::LogPosition;
-use crate::support::receipt::{Cause, Receipt, StoreError};
+use crate::support::receipt::{Receipt, StoreError};
 use crate::support::telemetry::task::spawn_blocking;
 use crate::support::wall_clock;
 
@@ -40,7 +40,7 @@ impl UsedKeys for EmbeddedStore {
         Box::pin(async move {
             match self.read_with(receipt, move |view| find(view, &write.id)).await? {
                 Some(used) if is_in_force(&used, limits.retention) => Ok(Reserved::Used(used.fingerprint)),
-                _ if self.count() >= limits.keys_max => Err(Cause::TooManyKeys.error()),
+                _ if self.count() >= limits.keys_max => Err(StoreError::TooManyKeys),
                 old => Ok(Reserved::Free(Box::new(FreeKey { store: self, write, has_row: old.is_some() }))),
             }
         })

@@ -4,7 +4,6 @@ use std::io;
 
 use thiserror::Error;
 
-use super::cause::{Cause, ErrorClass};
 use crate::support::budget::NoMemory;
 use crate::support::telemetry::request::Severity;
 
@@ -24,7 +23,7 @@ pub enum StoreError {
     #[error("the store is closing")]
     Closed,
     /// A part of the store reported an error. If the request was a write, it may be durable or not.
-    #[error("{}", failure_text(reason))]
+    #[error("the storage engine failed: {reason}")]
     Failed {
         /// The kind of the failure.
         kind: FailureKind,
@@ -75,6 +74,116 @@ pub enum StoreError {
         /// The row or part.
         what: &'static str,
     },
+    /// Too few primaries were there, or too few replicas have succeeded because others have failed.
+    #[error("{quorum} is not met, replicas: {had} of {wanted}")]
+    Shortfall { quorum: QuorumName, wanted: u32, had: u32 },
+    /// A write adds a name of more than so many bytes, and such names have used up their memory.
+    #[error(
+        "nothing was written, because keys, field names, members and index terms of more than {bytes_max} bytes have \
+         used up their memory: delete some, or raise store_memory_bytes_max"
+    )]
+    LongNames { bytes_max: usize },
+    /// Other answers have held the memory that a read needs for too long.
+    #[error("other large answers hold all memory for answers: read it again later, or raise buffered_bytes_max")]
+    NoMemory,
+    /// The server follows an archive.
+    #[error("this server is a standby, and takes no writes until `ombak promote`")]
+    Standby,
+    /// A standby of the server's archive was promoted.
+    #[error("this server takes no writes, because its standby was promoted")]
+    Replaced,
+    /// A client has not asked for a standby's old data.
+    #[error(
+        "this server is a standby, and takes no writes until `ombak promote`. Its data may be out of date, so it \
+         serves reads only with standby_stale_reads = true, or over HTTP with `Cache-Control: max-stale`"
+    )]
+    StaleStandby,
+    /// The same for a former primary.
+    #[error(
+        "this server takes no writes, because its standby was promoted. Its data is out of date, so it serves reads \
+         only with standby_stale_reads = true, or over HTTP with `Cache-Control: max-stale`"
+    )]
+    StaleFormerPrimary,
+    /// The idempotency key of a write was used for another one.
+    #[error("this idempotency key was used for another request to this object")]
+    KeyReused,
+    /// An earlier attempt with the same idempotency key got a final refusal, whose details were not stored.
+    #[error(
+        "nothing was written, because an earlier attempt with this idempotency key was refused as final: it {fault}"
+    )]
+    RefusedBefore { fault: RefusedFor },
+    /// The store cannot change or read several objects atomically.
+    #[error(
+        "transactions and atomic reads need the embedded store, so nothing was done. With Cassandra, keep related \
+         values in one map, or send the writes with stop_on_failure, an idempotency key and final=true"
+    )]
+    NoTransactions,
+    /// The writes of a transaction together exceed the limits of one update.
+    #[error(
+        "nothing was written, because the transaction is too large: all its writes together are limited to \
+         {elements_max} members, fields and metadata entries (update_elements_max), and their names are limited by \
+         update_names_bytes_max"
+    )]
+    LargeTransaction { elements_max: usize },
+    /// A transaction would change too much stored data.
+    #[error(
+        "nothing was written, because the transaction would add, change or remove more than {bytes_max} bytes of \
+         stored rows: split it, or write its large objects separately"
+    )]
+    ManyRows { bytes_max: usize },
+    /// A standby is replacing its objects one by one.
+    #[error(
+        "this standby is recovering from a gap in the archive, so its objects are from different times: try again \
+         when `ombak status` reports no problem"
+    )]
+    Resyncing,
+    /// It was used during the backup from which the store was restored.
+    #[error(
+        "this idempotency key was used during the backup that was restored, which may lack its write: read the object"
+    )]
+    KeyInDoubt,
+    /// The store has as many idempotency keys as it may.
+    #[error(
+        "nothing was written, because there are too many idempotency keys: try again later, or raise \
+         idempotency_keys_max"
+    )]
+    TooManyKeys,
+    /// The request needs a quorum of every datacenter.
+    #[error("nothing was written, because this request needs every datacenter and one is unreachable")]
+    DatacenterUnreachable,
+    /// A write could not claim its object in time, or used its claim to resolve an earlier write.
+    #[error("nothing was written, because the object could not be locked in time: try again")]
+    NotClaimed,
+    /// A stored map is too large to be compared with its replacement.
+    #[error(
+        "nothing was written, because the stored map is too large to be replaced: change it with updates, or delete \
+         it first"
+    )]
+    MapTooLarge,
+    /// A context does not identify all cells that its client was shown, so a remove would miss some.
+    #[error(
+        "nothing was written, because the context is from a datacenter that had not caught up with this object, and \
+         does not identify all the data to remove: read again later, or send no context"
+    )]
+    IncompleteContext,
+    /// The outcome of a change to users or grants is unknown.
+    #[error(
+        "the change may or may not have been applied, because the database did not respond in time: check the current \
+         settings before you repeat it"
+    )]
+    ChangeInDoubt,
+    /// The request depends on whether an object has expired.
+    #[error(
+        "objects that can expire are unavailable, because the server's clock has jumped or is out of sync: try again \
+         later, or use another server"
+    )]
+    WrongClock,
+    /// A write has an invalid value in the field that `expire_at_field` names.
+    #[error(
+        "nothing was written, because the deadline in the bucket's expire_at_field {mistake}: send Unix seconds, or \
+         an RFC 3339 time with an offset, such as 2030-01-31T12:00:00Z"
+    )]
+    InvalidDeadline { mistake: DeadlineMistake },
 }
 
 /// The kind of a failure. The operator can react differently to each.
@@ -109,16 +218,41 @@ impl StoreError {
 
     pub(crate) fn class(&self) -> ErrorClass {
         match self {
-            Self::Failed { .. } => Cause::of(self).map_or(ErrorClass::Uncertain, Cause::class),
-            Self::Unanswered { .. } | Self::Overloaded => ErrorClass::Uncertain,
-            Self::TooLarge { .. } => ErrorClass::OverLimit,
+            Self::Failed { .. }
+            | Self::Unanswered { .. }
+            | Self::Overloaded
+            | Self::Shortfall { quorum: QuorumName::W | QuorumName::Dw, .. }
+            | Self::ChangeInDoubt => ErrorClass::Uncertain,
+            Self::RefusedBefore { fault: RefusedFor::Invalid } | Self::InvalidDeadline { .. } => ErrorClass::Invalid,
+            Self::KeyReused => ErrorClass::KeyReused,
+            Self::RefusedBefore { fault: RefusedFor::NotPresent | RefusedFor::Conflict }
+            | Self::NoTransactions
+            | Self::KeyInDoubt
+            | Self::IncompleteContext => ErrorClass::Conflict,
+            Self::TooLarge { .. }
+            | Self::RefusedBefore { fault: RefusedFor::OverLimit }
+            | Self::LongNames { .. }
+            | Self::LargeTransaction { .. }
+            | Self::ManyRows { .. }
+            | Self::MapTooLarge => ErrorClass::OverLimit,
             Self::ReadOnly { .. }
             | Self::Closed
             | Self::Unavailable { .. }
             | Self::Overtaken
             | Self::NotGranted
             | Self::Crowded { .. }
-            | Self::Damaged { .. } => ErrorClass::Unavailable,
+            | Self::Damaged { .. }
+            | Self::Shortfall { quorum: QuorumName::R | QuorumName::Pr | QuorumName::Pw, .. }
+            | Self::NoMemory
+            | Self::Standby
+            | Self::Replaced
+            | Self::StaleStandby
+            | Self::StaleFormerPrimary
+            | Self::Resyncing
+            | Self::TooManyKeys
+            | Self::DatacenterUnreachable
+            | Self::NotClaimed
+            | Self::WrongClock => ErrorClass::Unavailable,
         }
     }
 
@@ -126,13 +260,38 @@ impl StoreError {
     pub fn severity(&self) -> Severity {
         match self {
             // The store has logged the cause itself, and each later request fails with the same error.
-            Self::Unavailable { .. } | Self::Unanswered { .. } | Self::ReadOnly { .. } | Self::Closed => {
-                Severity::Known
-            }
-            Self::TooLarge { .. } | Self::Overloaded | Self::Crowded { .. } | Self::NotGranted | Self::Overtaken => {
-                Severity::Limit
-            }
-            Self::Failed { .. } | Self::Damaged { .. } => Cause::of(self).map_or(Severity::Fault, Cause::severity),
+            Self::Unavailable { .. }
+            | Self::Unanswered { .. }
+            | Self::ReadOnly { .. }
+            | Self::Closed
+            | Self::Shortfall { .. }
+            | Self::Standby
+            | Self::Replaced
+            | Self::StaleStandby
+            | Self::StaleFormerPrimary
+            | Self::Resyncing
+            | Self::DatacenterUnreachable
+            | Self::NotClaimed
+            | Self::IncompleteContext
+            | Self::ChangeInDoubt
+            | Self::WrongClock => Severity::Known,
+            Self::TooLarge { .. }
+            | Self::Overloaded
+            | Self::Crowded { .. }
+            | Self::NotGranted
+            | Self::Overtaken
+            | Self::LongNames { .. }
+            | Self::NoMemory
+            | Self::TooManyKeys
+            | Self::MapTooLarge => Severity::Limit,
+            Self::KeyReused
+            | Self::RefusedBefore { .. }
+            | Self::NoTransactions
+            | Self::LargeTransaction { .. }
+            | Self::ManyRows { .. }
+            | Self::KeyInDoubt
+            | Self::InvalidDeadline { .. } => Severity::None,
+            Self::Failed { .. } | Self::Damaged { .. } => Severity::Fault,
         }
     }
 
@@ -142,61 +301,62 @@ impl StoreError {
     }
 }
 
-/// The text of a failure. One with a [`Cause`] is no fault of the store.
-fn failure_text(reason: &str) -> String {
-    if Cause::decode(reason).is_some() { reason.to_owned() } else { format!("the storage engine failed: {reason}") }
-}
-
-impl Cause {
-    /// The cause that an error stands for, if any.
-    pub(crate) fn of(error: &StoreError) -> Option<Self> {
-        let StoreError::Failed { reason, .. } = error else { return None };
-        Self::decode(reason)
-    }
-
-    /// The error that stands for it.
-    pub(crate) fn error(self) -> StoreError {
-        StoreError::failed(self.encode())
-    }
-}
-
 impl From<NoMemory> for StoreError {
     fn from(NoMemory: NoMemory) -> Self {
-        Cause::NoMemory.error()
+        Self::NoMemory
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::support::receipt::DeadlineMistake::{Duration, Milliseconds, Other, Unset};
-    use crate::support::receipt::QuorumName::{Dw, Pr, Pw, R, W};
+/// What a store error means for the client. Each HTTP API has one status for each class.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ErrorClass {
+    Invalid,
+    KeyReused,
+    Conflict,
+    OverLimit,
+    /// The same request may succeed later.
+    Unavailable,
+    /// The write may have been applied. With every other class, nothing was written.
+    Uncertain,
+}
 
-    #[test]
-    fn every_cause_comes_back_and_no_failure_passes_for_one() {
-        let deadlines = [Milliseconds, Duration, Unset, Other].map(|mistake| Cause::InvalidDeadline { mistake });
-        let shortfalls = [R, Pr, W, Dw, Pw].map(|quorum| Cause::Shortfall { quorum, wanted: 3, had: 2 });
-        let others = [
-            Cause::LongNames { bytes_max: 1024 },
-            Cause::NoMemory,
-            Cause::Standby,
-            Cause::Replaced,
-            Cause::StaleStandby,
-            Cause::StaleFormerPrimary,
-            Cause::KeyReused,
-            Cause::KeyInDoubt,
-            Cause::TooManyKeys,
-            Cause::DatacenterUnreachable,
-            Cause::NotClaimed,
-            Cause::MapTooLarge,
-            Cause::IncompleteContext,
-            Cause::ChangeInDoubt,
-        ];
-        for cause in shortfalls.into_iter().chain(others).chain(deadlines) {
-            let error = cause.error();
-            assert_eq!(Cause::of(&error), Some(cause));
-            assert!(!error.to_string().contains("failed"), "{error}");
-            assert_eq!(Cause::of(&StoreError::failed(format!("cannot write table files: {error}"))), None);
-        }
-    }
+/// What an invalid deadline looks like.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum DeadlineMistake {
+    #[error("looks like milliseconds")]
+    Milliseconds,
+    #[error("looks like a duration")]
+    Duration,
+    #[error("is before September 2001 and so looks like an unset time")]
+    Unset,
+    #[error("is not a valid time")]
+    Other,
+}
+
+/// What was wrong with a refused write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum RefusedFor {
+    #[error("was invalid for the stored object")]
+    Invalid,
+    #[error("removed a member or field that did not exist")]
+    NotPresent,
+    #[error("made the object exceed a limit")]
+    OverLimit,
+    #[error("conflicted with the stored object")]
+    Conflict,
+}
+
+/// The quorums of Riak's requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum QuorumName {
+    #[error("r")]
+    R,
+    #[error("pr")]
+    Pr,
+    #[error("w")]
+    W,
+    #[error("dw")]
+    Dw,
+    #[error("pw")]
+    Pw,
 }

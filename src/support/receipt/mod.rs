@@ -2,7 +2,6 @@
 //! Knows: how far the writes of a log are durable, and the memory that a request has taken for its reads.
 //! Must not know: what is written, by whom, and to which store. So every module may use it.
 
-mod cause;
 mod error;
 pub(crate) mod watermark;
 
@@ -15,9 +14,9 @@ use tokio::sync::oneshot;
 use self::watermark::{LogPosition, Watermarks};
 use crate::support::budget::Allowance;
 
-pub(crate) use self::cause::{Cause, DeadlineMistake, ErrorClass, QuorumName, RefusedFor};
 pub(crate) use self::error::FailureKind;
 pub use self::error::StoreError;
+pub(crate) use self::error::{DeadlineMistake, ErrorClass, QuorumName, RefusedFor};
 
 /// A future that resolves when the outcome of a request is durable. Before that, nobody may learn the outcome. This
 /// includes values, "not found" and errors.

@@ -57,8 +57,8 @@ impl Front {
         change(&mut options);
         let store = Arc::new(CassandraStore::open(link.clone(), clock.clone(), options).await.unwrap());
         let options = EngineOptions { create_default_types: true, ..EngineOptions::default() };
-        let mut expiry = ExpiryOptions::default();
-        expiry.wall_clock = Arc::new(move || Duration::from_micros(clock.wall().0));
+        let wall_clock = Arc::new(move || Duration::from_micros(clock.wall().0));
+        let expiry = ExpiryOptions { wall_clock, ..ExpiryOptions::default() };
         let engine = Engine::start(store.clone(), EngineOptions { expiry, ..options }).await.unwrap();
         let options = ServiceOptions {
             reply_size_bytes_max: usize::MAX,

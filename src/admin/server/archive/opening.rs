@@ -16,11 +16,12 @@ use crate::admin::server::restore::{Purpose, Restore, settling_time};
 use crate::admin::server::stores::OpenStore;
 use crate::backup::archive::{ArchiveError, Choice, Content, Following, Overview, Plan, Storage};
 use crate::backup::dump::check_empty;
+use crate::store::FenceReason;
 use crate::store::cassandra::slots::Usage;
 use crate::store::embedded::Idleness;
 use crate::store::embedded::offline::Staging;
 use crate::store::records;
-use crate::support::receipt::{Cause, Receipt};
+use crate::support::receipt::Receipt;
 use crate::support::wall_clock;
 
 /// How long an empty store waits for its archive. A primary and its standby may have been started together.
@@ -218,7 +219,7 @@ impl<'a> Opening<'a> {
                     "another server follows the archive in this keyspace: add servers after `ombak promote`",
                 );
             }
-        } else if store.fence.cause() == Some(Cause::Replaced) {
+        } else if store.fence.cause() == Some(FenceReason::Replaced) {
             if written.is_none() {
                 return refused("a standby has taken over from this store: start it with archive_url");
             }
@@ -251,7 +252,7 @@ impl<'a> Opening<'a> {
                     .put_record(records::STANDBY.into(), Some(record), None, &mut Receipt::default())
                     .await?;
             }
-            Some(overview) if overview.has_replaced(&store.lineage) => store.fence.close(Cause::Replaced),
+            Some(overview) if overview.has_replaced(&store.lineage) => store.fence.close(FenceReason::Replaced),
             _ => {
                 let reason = "cannot become a standby: the store is not empty, and the archive at archive_url does not \
                               show that a standby has taken over from it. If this server is meant to be the primary, \

@@ -28,7 +28,7 @@ use crate::search::{IndexError, SearchError};
 use crate::security::NoAccess;
 use crate::support::erlang::Term;
 use crate::support::erlang::json;
-use crate::support::receipt::{Cause, ErrorClass, StoreError};
+use crate::support::receipt::{ErrorClass, StoreError};
 use crate::support::telemetry::request::Severity;
 use crate::support::telemetry::task::Panicked;
 
@@ -322,9 +322,9 @@ const TIMED_OUT: &str = "request timed out\n";
 
 /// The status and text of a failure of the store.
 fn store(error: &StoreError) -> (StatusCode, String) {
-    let text = match (error, Cause::of(error)) {
-        (StoreError::Unanswered { .. }, _) => TIMED_OUT.into(),
-        (_, Some(Cause::Shortfall { quorum, wanted, had })) => {
+    let text = match error {
+        StoreError::Unanswered { .. } => TIMED_OUT.into(),
+        StoreError::Shortfall { quorum, wanted, had } => {
             format!("{}-value unsatisfied: {had}/{wanted}\n", quorum.to_string().to_uppercase())
         }
         _ => riak_text(error).map_or_else(|| format!("{error}\n"), |text| format!("Error:\n{text}\n")),
@@ -421,7 +421,7 @@ fn failure_of_phase(phase: usize, reason: &str) -> Vec<u8> {
 fn failures_of_replicas_have_the_words_of_riak() {
     use crate::support::receipt::QuorumName;
 
-    let unmet = |quorum| Cause::Shortfall { quorum, wanted: 3, had: 2 }.error();
+    let unmet = |quorum| StoreError::Shortfall { quorum, wanted: 3, had: 2 };
     for (error, status, text) in [
         (unmet(QuorumName::Pr), 503, "PR-value unsatisfied: 2/3\n"),
         (unmet(QuorumName::Dw), 503, "DW-value unsatisfied: 2/3\n"),

@@ -26,8 +26,8 @@ use crate::backup::archive::problem::Obstacle;
 use crate::backup::archive::record::{Reason, Source};
 use crate::backup::archive::tree::{Node, Tree, TreeReader};
 use crate::backup::archive::write_count::WriteCounter;
+use crate::store::FenceReason;
 use crate::support::fault;
-use crate::support::receipt::Cause;
 
 /// A request for the promotion marker begins in every interval, even while this many earlier ones hang.
 const CONCURRENT_POLLS_MAX: usize = 4;
@@ -143,7 +143,7 @@ impl<L: Local> Primary<'_, L> {
 
     fn stop_writes(&self, promotion: Option<Promotion>) {
         let (None, Some(Promotion { time, .. })) = (self.state().promotion, promotion) else { return };
-        self.server.local.fence().close(Cause::Replaced);
+        self.server.local.fence().close(FenceReason::Replaced);
         tracing::error!(at = %time,
             "a standby was promoted: this server no longer accepts writes"
         );
@@ -371,7 +371,7 @@ impl<L: Local> Primary<'_, L> {
 
     async fn stop(&self) {
         self.state.send_modify(|state| state.is_stopping = true);
-        self.server.local.fence().close(Cause::Replaced);
+        self.server.local.fence().close(FenceReason::Replaced);
         if let Ok(position) = self.server.local.flush().await
             && let State { start: Some(start), promotion: None, .. } = self.state()
         {

@@ -23,8 +23,8 @@ use crate::backup::archive::storage::Storage;
 use crate::backup::archive::time::Moment;
 use crate::backup::archive::tree::{Node, Tree, TreeReader};
 use crate::backup::archive::write_count::WriteCounter;
+use crate::store::FenceReason;
 use crate::support::fault;
-use crate::support::receipt::Cause;
 
 /// A primary is reported as silent when this many heartbeats are missing.
 const MISSED_HEARTBEATS_MAX: u64 = 3;
@@ -66,7 +66,7 @@ enum Applied {
 
 impl<'a, L: Local> Standby<'a, L> {
     pub(super) fn new(server: &'a Server<L>, storage: &'a Storage, following: Following) -> Self {
-        server.local.fence().close(Cause::Standby);
+        server.local.fence().close(FenceReason::Standby);
         server.local.become_standby();
         // A lineage is left by a former primary, or by a promotion that was interrupted.
         drop(server.local.update_lineage(|lineage| *lineage = None));

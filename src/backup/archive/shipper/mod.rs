@@ -23,9 +23,9 @@ use super::names::Segment;
 use super::segment;
 use super::storage::blocking;
 use crate::store::Fence;
+use crate::store::FenceReason;
 use crate::store::embedded::{Backlog, BacklogFile, EmbeddedStore};
 use crate::support::budget::MemoryBudget;
-use crate::support::receipt::Cause;
 use crate::support::telemetry::task::block_in_place;
 
 pub(super) use self::report::lag_max;
@@ -136,7 +136,7 @@ impl Shipper {
     }
 
     pub(super) async fn wait_until_restorable(&self) {
-        self.ship_while(|| self.is_behind() && self.fence.cause() != Some(Cause::Standby)).await;
+        self.ship_while(|| self.is_behind() && self.fence.cause() != Some(FenceReason::Standby)).await;
     }
 
     /// Makes a comparison with the archive due.
@@ -149,7 +149,7 @@ impl Shipper {
     }
 
     fn is_replaced(&self) -> bool {
-        self.fence.cause() == Some(Cause::Replaced)
+        self.fence.cause() == Some(FenceReason::Replaced)
     }
 
     async fn ship_while(&self, goes_on: impl Fn() -> bool) {

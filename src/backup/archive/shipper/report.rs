@@ -5,7 +5,8 @@ use std::time::Duration;
 use super::Shipper;
 use super::progress::Gap;
 use crate::backup::archive::time::Moment;
-use crate::support::receipt::Cause;
+use crate::store::FenceReason;
+use crate::support::receipt::StoreError;
 use crate::support::telemetry::health::Notice;
 use crate::support::telemetry::measure::Measure;
 use crate::support::telemetry::metrics;
@@ -21,7 +22,7 @@ impl Shipper {
         let has_had_base = self.last_base_time().is_some();
         let (backlog, mut progress) = (self.backlog.state(), self.progress());
         // A new standby drops its backlog on purpose, after it has closed the fence.
-        if backlog.shipped.is_none() && has_had_base && self.fence.cause() != Some(Cause::Standby) {
+        if backlog.shipped.is_none() && has_had_base && self.fence.cause() != Some(FenceReason::Standby) {
             progress.note_gap(&backlog.loss.map_or(Gap::Pieces, Gap::Backlog));
         }
         if progress.whole(backlog.losses).is_none() {
@@ -63,7 +64,7 @@ impl Shipper {
 
     pub(crate) fn notice(&self) -> Notice {
         let (name, url) = ("archive".to_owned(), &self.options.url);
-        if self.fence.cause() == Some(Cause::Standby) {
+        if self.fence.cause() == Some(FenceReason::Standby) {
             return Notice {
                 name,
                 text: format!("this server will archive its writes to {url} after it is promoted"),
@@ -86,7 +87,7 @@ impl Shipper {
             .filter(|since| since.age() > lag_max)
             .map(|since| format!("it is {} behind", since.age_text()));
         let gap = progress.has_gap.then(|| "it has a gap until its next base backup is complete".to_owned());
-        let replaced = self.is_replaced().then(|| Cause::Replaced.error().to_string());
+        let replaced = self.is_replaced().then(|| StoreError::Replaced.to_string());
         let clock = progress.restorable.filter(|time| time.is_in_future()).map(|time| {
             format!(
                 "the last write is dated {time}, which is in the future: until then, `restore --at` may omit writes"
@@ -112,7 +113,7 @@ mod tests {
 
     #[test]
     fn a_dropped_backlog_is_a_gap_unless_the_server_has_become_a_standby() {
-        for (cause, gaps) in [(Cause::Replaced, 1), (Cause::Standby, 0)] {
+        for (cause, gaps) in [(FenceReason::Replaced, 1), (FenceReason::Standby, 0)] {
             let (dir, url, time) = (tempfile::tempdir().unwrap(), "file://archive".to_owned(), Duration::from_secs(1));
             let store = EmbeddedStore::open(EmbeddedOptions::new(dir.path().join("data"), ActorId(1))).unwrap();
             let (backlog, file) = (Backlog::new(dir.path(), u64::MAX), LineageFile::absent(dir.path()));

@@ -21,7 +21,7 @@ use crate::backup::archive::failover::{self, Local, Options, Order, Server, Stat
 use crate::backup::archive::lineage::Lineage;
 use crate::backup::archive::record::{Branch, Reason, Source};
 use crate::backup::archive::{ArchiveError, Choice, Following, Overview, Plan, Point, PromotionMode, Storage};
-use crate::support::receipt::Cause;
+use crate::store::FenceReason;
 
 const CHECK_TIME: Duration = Duration::from_secs(12);
 const STOP_TIME: Duration = Duration::from_secs(5);
@@ -102,7 +102,7 @@ impl Host {
         let process = self.process();
         self.state.lock().is_listening = false;
         if let Some(Process { server, orders, .. }) = process
-            && server.local.fence().cause() != Some(Cause::Standby)
+            && server.local.fence().cause() != Some(FenceReason::Standby)
         {
             self.trace("stops");
             let (reply, replied) = oneshot::channel();
@@ -164,13 +164,13 @@ impl Host {
         let omits_archive = std::mem::take(&mut self.state.lock().omits_archive) && !is_standby;
         if let Some(lineage) = &mut disk.lineage {
             lineage.restart(disk.actor, position, self.now(), self.world.id());
-            lineage.promotion.iter().for_each(|_| local.fence().close(Cause::Replaced));
+            lineage.promotion.iter().for_each(|_| local.fence().close(FenceReason::Replaced));
             storage.take_if(|_| omits_archive && lineage.source.is_none() && lineage.promotion.is_none());
             lineage.note_archive(storage.as_ref().map(Storage::url), "");
             left_archives.extend(lineage.departures.iter().map(|it| (it.url.clone(), Ok(self.storage()))));
         }
         match is_standby {
-            true => local.fence().close(Cause::Standby),
+            true => local.fence().close(FenceReason::Standby),
             false if storage.is_none() => {
                 self.trace("has no archive");
                 self.world.count("starts without the archive");

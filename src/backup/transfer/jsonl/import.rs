@@ -12,7 +12,7 @@ use crate::domain::key::{BucketName, ObjectName, quoted};
 use crate::engine::{CheckedReplacement, Engine, EngineError, ReplaceCondition, Replaced, Skipped, decode_aside};
 use crate::support::budget::{ImportMemory, Reservation};
 use crate::support::join::join_all;
-use crate::support::receipt::{Cause, Receipt, StoreError};
+use crate::support::receipt::{Receipt, StoreError};
 use crate::support::spill::Spill;
 
 // So many lines, or bytes, are written side by side. Over a network, one write at a time would be slow.
@@ -228,9 +228,7 @@ impl<'a> Importer<'a> {
                 engine.sync(self.receipt.clone()).await?;
                 let key = if matches!(error, EngineError::Timeout) { ": see request_timeout_ms_default" } else { "" };
                 let reason = match &error {
-                    EngineError::Store(error) if matches!(Cause::of(error), Some(Cause::Standby | Cause::Replaced)) => {
-                        error.to_string()
-                    }
+                    EngineError::Store(StoreError::Standby | StoreError::Replaced) => error.to_string(),
                     _ => {
                         format!("the object may be partly replaced, because one of its writes failed: {error}{key}")
                     }

@@ -40,7 +40,7 @@ use crate::domain::dot::{ActorId, Time};
 use crate::domain::key::ObjectName;
 use crate::store::{DatacenterStatus, Scan};
 use crate::support::join::try_join_all;
-use crate::support::receipt::{Cause, StoreError};
+use crate::support::receipt::StoreError;
 
 /// The pause between two probes, and between two rounds of the catch-up.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -192,7 +192,7 @@ impl Datacenters {
         };
         tokio::select! {
             biased;
-            () = until_unreachable => Err(Cause::DatacenterUnreachable.error()),
+            () = until_unreachable => Err(StoreError::DatacenterUnreachable),
             result = request => result,
         }
     }
@@ -203,7 +203,7 @@ impl Datacenters {
     /// When a datacenter is known to be unreachable.
     pub(super) fn everywhere(&self, effort: Effort, time_max: Duration) -> Result<Effort, StoreError> {
         if !self.are_reachable() {
-            return Err(Cause::DatacenterUnreachable.error());
+            return Err(StoreError::DatacenterUnreachable);
         }
         let deadline = effort.deadline.min(later(self.now(), time_max));
         Ok(Effort { read_from: Some(Replicas::EachQuorum), deadline, ..effort })
@@ -332,7 +332,7 @@ impl Datacenters {
 /// The error of a request that has written nothing, because its read from every datacenter failed.
 pub(super) fn unreachable(error: StoreError) -> StoreError {
     match error {
-        StoreError::Unavailable { .. } | StoreError::Unanswered { .. } => Cause::DatacenterUnreachable.error(),
+        StoreError::Unavailable { .. } | StoreError::Unanswered { .. } => StoreError::DatacenterUnreachable,
         error => error,
     }
 }

@@ -26,7 +26,7 @@ use crate::store::cassandra::rows;
 use crate::store::cassandra::sections::KEYS;
 use crate::store::used_keys::{KeyLimits, KeyedWrite};
 use crate::support::join::try_join_all;
-use crate::support::receipt::{Cause, StoreError};
+use crate::support::receipt::StoreError;
 use crate::support::sorting::DynSort;
 use crate::support::telemetry::task;
 
@@ -122,7 +122,7 @@ impl KeyTable {
             }
             if found.is_empty() {
                 if self.count() >= limits.keys_max {
-                    return Err(Cause::TooManyKeys.error());
+                    return Err(StoreError::TooManyKeys);
                 }
                 let reservation = self.begin(write);
                 let row = &reservation.row;

@@ -14,8 +14,8 @@ use crate::store::embedded::tree::batch::{Batch, Prepared};
 use crate::store::embedded::tree::layers::TreeView;
 use crate::store::embedded::tree::memtable::SequenceNumber;
 use crate::store::embedded::{prepare, row_key};
+use crate::support::receipt::StoreError;
 use crate::support::receipt::watermark::LogPosition;
-use crate::support::receipt::{Cause, StoreError};
 
 /// The size of most entries without their payloads, in bytes.
 const ENTRY_BYTES: usize = 256;
@@ -107,7 +107,7 @@ impl Commits {
             let part = self.part(None, entry, encoded)?;
             rows_bytes += part.prepared.changes.size_bytes();
             if rows_bytes > rows_bytes_max {
-                return Err(Cause::ManyRows { bytes_max: rows_bytes_max }.error());
+                return Err(StoreError::ManyRows { bytes_max: rows_bytes_max });
             }
             parts.push(part);
         }

@@ -11,7 +11,7 @@ use super::changes::{ChangedRow, ChangedRows, Changes, ROWS_ONE_BY_ONE_MAX};
 use super::layers::TreeView;
 use super::memtable::SequenceNumber;
 use super::view::{Range, View, Visitor};
-use crate::support::receipt::{Cause, StoreError};
+use crate::support::receipt::StoreError;
 
 /// The key and the value of a row of the sweep's queue.
 pub(crate) type Queued = (Bytes, Bytes);
@@ -120,7 +120,7 @@ impl Batch {
                 self.changed.remove(&key);
                 unread.push(&key, value.as_deref());
                 if value.is_some() && key.len() > SHORT_KEY_BYTES_MAX && unread.size_bytes() > self.bulk_bytes_max {
-                    return Err(Cause::LongNames { bytes_max: SHORT_KEY_BYTES_MAX }.error());
+                    return Err(StoreError::LongNames { bytes_max: SHORT_KEY_BYTES_MAX });
                 }
             }
         }

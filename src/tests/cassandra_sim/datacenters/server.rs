@@ -64,8 +64,8 @@ impl Server {
         let store = CassandraStore::open(link.clone(), clock.clone(), options).await;
         let store = Arc::new(store.map_err(|error| error.to_string())?);
         let options = EngineOptions { delete_mode: DeleteMode::After(Duration::from_secs(3)), ..Default::default() };
-        let mut expiry = ExpiryOptions::default();
-        expiry.wall_clock = Arc::new(move || Duration::from_micros(clock.wall().0));
+        let wall_clock = Arc::new(move || Duration::from_micros(clock.wall().0));
+        let expiry = ExpiryOptions { wall_clock, ..ExpiryOptions::default() };
         let engine = Engine::start(store.clone(), EngineOptions { expiry, ..options })
             .await
             .map_err(|error| error.to_string())?;
