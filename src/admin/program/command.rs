@@ -274,3 +274,27 @@ fn block_on<T, E: Into<Box<dyn Error>>>(work: LocalBoxFuture<'_, Result<T, E>>) 
         Builder::new_current_thread().enable_all().build().map_err(|error| format!("cannot start: {error}"))?;
     runtime.block_on(work).map_err(Into::into)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::config::Origin;
+
+    #[test]
+    fn flags_win_over_the_environment() {
+        let line = "ombak serve --pbc a:1 --pbc b:2,c:3 --pbc-preview p:4 --node-name n@h --data-dir /d --log warn";
+        let Arguments { data_dir, command: Command::Serve(args), .. } = Arguments::parse_from(line.split(' ')) else {
+            panic!("this is not `serve`");
+        };
+        let env =
+            [("OMBAK_DATA_DIR", "/e"), ("OMBAK_PBC_LISTEN", "e:1")].map(|(name, value)| (name.into(), value.into()));
+        let sources = Sources { env: env.into(), flags: args.flags(data_dir), ..Sources::default() };
+        let settings = Settings::load(&sources).unwrap();
+        assert_eq!(settings.config.pbc_listen, ["a:1", "b:2", "c:3"]);
+        assert_eq!(settings.config.pbc_preview_listen, "p:4");
+        assert_eq!(settings.config.node_name, "n@h");
+        assert_eq!(settings.config.data_dir.to_str(), Some("/d"));
+        assert_eq!(settings.config.log, "warn");
+        assert_eq!(settings.origin("data_dir"), Origin::Flag);
+    }
+}

@@ -28,8 +28,7 @@ pub use self::rules::PropsChange;
 /// The precision of HyperLogLogs in types that name none.
 pub(crate) const HLL_PRECISION_DEFAULT: u32 = 14;
 
-/// The name of the property that lets objects expire. Programs build [`BucketProps`] with literals and match all variants of
-/// [`Property`], so it is kept among the others.
+/// The name of the property that lets objects expire. It is stored in [`BucketProps::others`].
 pub(crate) const EXPIRE_AFTER_MS: &str = "expire_after_ms";
 
 /// The same for the property that names the register or metadata entry with each object's deadline.

@@ -415,7 +415,7 @@ pub enum Replicas {
 
 /// A database that acknowledges a write in one datacenter, and replicates it to the others asynchronously.
 ///
-/// This is public only so that the tests can simulate it.
+/// Tests simulate it.
 pub trait Topology: Send + Sync {
     /// The name of this server's datacenter.
     fn local(&self) -> &str;

@@ -52,14 +52,6 @@ fn the_arguments_are_consistent() {
 }
 
 #[test]
-fn flags_win_over_the_environment() {
-    let mut show = ombak();
-    show.args(["--data-dir", "/d", "config", "show"]).envs([("OMBAK_DATA_DIR", "/e"), ("OMBAK_NODE_NAME", "e@h")]);
-    let shown = text(&show.output().unwrap().stdout);
-    assert!(shown.contains("data_dir = \"/d\"") && shown.contains("node_name = \"e@h\""), "{shown}");
-}
-
-#[test]
 fn wrong_arguments_are_usage_errors() {
     for line in [
         &["get", "b"][..],

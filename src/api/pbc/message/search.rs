@@ -1,4 +1,4 @@
-//! Encodes the replies of Riak Search. [`Reply`] is public, so it cannot gain variants for them.
+//! Encodes the replies of Riak Search.
 
 use std::io::{self, Write};
 
