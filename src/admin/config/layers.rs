@@ -28,7 +28,7 @@ pub struct Sources {
     pub file: Option<PathBuf>,
     /// The directory that may have an `ombak.toml`.
     pub current_dir: PathBuf,
-    /// The environment. Only `HOME` and names that begin with [`ENV_PREFIX`] count.
+    /// The environment. Only `HOME` and names that begin with `OMBAK_` count.
     pub env: Vec<(OsString, OsString)>,
     /// The flags.
     pub flags: Flags,

@@ -18,7 +18,7 @@ pub enum Request {
     SetClientId(RpbSetClientIdReq),
     GetServerInfo,
     StartTls,
-    /// The server decodes this only during a login, with [`decode_login`].
+    /// The server decodes this only during a login, with `decode_login`.
     Auth(RpbAuthReq),
 
     DtFetch(DtFetchReq),

@@ -23,7 +23,7 @@ use crate::support::telemetry::request::RequestInfo;
 use crate::support::telemetry::task::caught;
 use crate::support::telemetry::top::busiest;
 
-/// The answer to a request. A reply may be sent when [`settled`] allows it for the reply's receipt.
+/// The answer to a request. A reply may be sent when `settled` allows it for the reply's receipt.
 #[derive(Debug)]
 pub enum Answer {
     /// One reply.

@@ -87,7 +87,7 @@ pub enum Question {
     Members {
         /// The beginning of the range. It need not be a member.
         from: Option<WireBytes>,
-        /// The largest number of members, up to [`MEMBERS_MAX`].
+        /// The largest number of members, up to `MEMBERS_MAX`.
         limit: u32,
     },
     /// What is the causal state of the whole object?

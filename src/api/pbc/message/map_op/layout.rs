@@ -22,7 +22,7 @@ pub enum MapOpLayoutOption {
     Preview,
 }
 
-/// Options of [`MapOp::interpret`](super::MapOp::interpret).
+/// Options of [`MapOp::into_operation`](super::MapOp::into_operation).
 #[derive(Clone, Copy, Debug)]
 pub struct MapOpOptions {
     /// The layouts that are accepted.

@@ -6,7 +6,7 @@ use prost::Message;
 /// A map operation on the wire. Its elements are still encoded.
 ///
 /// This message is declared by hand, because the layouts use the same field numbers for different messages. The layout
-/// is known only after the whole operation was read: see [`MapOp::interpret`].
+/// is known only after the whole operation was read: see [`MapOp::into_operation`].
 #[derive(Clone, PartialEq, Eq, Hash, Message)]
 pub struct MapOp {
     /// Released layout: removes. Preview layout: adds. Both are `MapField`.
