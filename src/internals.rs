@@ -173,13 +173,11 @@ pub mod store {
         }
     }
     pub mod embedded {
+        #[cfg(fuzzing)]
+        pub use crate::store::embedded::fuzzing;
         pub use crate::store::embedded::{
             Disk, Durability, EmbeddedOptions, EmbeddedStore, OpenError, RowCounts, RowLimits, SystemDisk,
         };
-        #[cfg(fuzzing)]
-        pub mod fuzzing {
-            pub use crate::store::embedded::fuzzing::use_header;
-        }
     }
     pub mod memory {
         pub use crate::store::memory::MemoryStore;

@@ -789,6 +789,7 @@ impl Ask {
                     n_val: replicas.n_val.value(),
                     include_context,
                     node_confirms: replicas.node_confirms.value(),
+                    ..DtUpdateReq::default()
                 }))
             }
             Ask::CounterUpdate { bucket, key, amount, replicas, returnvalue } => {
