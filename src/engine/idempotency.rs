@@ -111,7 +111,7 @@ impl Inner {
         let _lock = self.locks.lock(&write.id, demand.timeout).await?;
         let _entered = abilities.enter()?;
         let _sync = self.sync_on_write(props, guarantees.sync_on_write, receipt);
-        match abilities.used_keys()?.reserve(write, self.key_limits, demand, receipt).await? {
+        match abilities.used_keys()?.reserve(write, self.options.key_limits, demand, receipt).await? {
             Reserved::Free(attempt) => Ok(Once::First { attempt, _lock }),
             Reserved::Used(fingerprint) if fingerprint == write.fingerprint => {
                 receipt.note_replayed();

@@ -149,8 +149,6 @@ struct Inner {
     budget: MemoryBudget,
     buckets: Buckets,
     options: EngineOptions,
-    expire_after_default: Duration,
-    key_limits: KeyLimits,
     /// The number of expired objects that were removed.
     objects_expired: AtomicU64,
     /// The expiry sweep holds a read lock while it removes an object.

@@ -50,7 +50,7 @@ impl Engine {
 impl SearchFeed<'_> {
     /// A number that changes when objects may have come or gone without entries.
     pub(crate) fn history(self) -> u64 {
-        self.engine.inner.feed_history() ^ self.engine.inner.expire_after_default.as_millis() as u64
+        self.engine.inner.feed_history() ^ self.engine.inner.options.expiry.after_default.as_millis() as u64
     }
 
     /// See [`ChangeLog::latest`].

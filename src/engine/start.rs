@@ -20,8 +20,7 @@ impl Engine {
     /// # Errors
     /// When the store's records cannot be read, or the first bucket types cannot be written.
     pub async fn start(store: Arc<dyn Store>, options: EngineOptions) -> Result<Self, EngineError> {
-        let (expiry, budget, key_limits) = (options.expiry.clone(), options.budget.clone(), options.key_limits);
-        let clock = Arc::new(HybridClock::with_wall(store.clone(), expiry.wall_clock)?);
+        let clock = Arc::new(HybridClock::with_wall(store.clone(), options.expiry.wall_clock.clone())?);
         let default_props = options.default_props()?;
         let buckets = Buckets::load(store.clone(), options.n_val_default, default_props, options.key_size_bytes_max);
         let buckets = buckets.await?;
@@ -34,11 +33,9 @@ impl Engine {
             clock,
             locks: ObjectLocks::new(),
             large: LargeRequests::new(),
-            budget,
+            budget: options.budget.clone(),
             buckets,
             options,
-            expire_after_default: expiry.after_default,
-            key_limits,
             objects_expired: AtomicU64::new(0),
             expiry_sweep: ().into(),
             watched: Default::default(),
@@ -53,10 +50,10 @@ impl Engine {
             }
         };
         let mut tasks = Vec::from_iter(inner.start_recovery().await?);
-        if expiry.sweeps {
+        if inner.options.expiry.sweeps {
             tasks.extend([
                 expirer::start(&inner),
-                idempotency::start_forgetting(&inner.store, key_limits),
+                idempotency::start_forgetting(&inner.store, inner.options.key_limits),
                 trimmer::start(&inner),
             ]);
         }

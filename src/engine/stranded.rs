@@ -183,7 +183,7 @@ impl Engine {
                 // A stranded refusal must not replace the success of its retry.
                 let _lock = self.inner.locks.lock(&key.id, demand.timeout).await?;
                 let keyed = KeyedWrite { name, id: key.id, fingerprint: key.fingerprint };
-                let limits = KeyLimits { keys_max: usize::MAX, ..self.inner.key_limits };
+                let limits = KeyLimits { keys_max: usize::MAX, ..self.inner.options.key_limits };
                 if let Reserved::Free(mut attempt) =
                     abilities.used_keys()?.reserve(keyed, limits, demand, receipt).await?
                 {
@@ -196,7 +196,7 @@ impl Engine {
     }
 
     fn is_key_kept(&self, key: &UsedKey) -> bool {
-        key.is_kept(self.inner.key_limits.retention, Time(self.inner.clock.wall().as_micros() as u64))
+        key.is_kept(self.inner.options.key_limits.retention, Time(self.inner.clock.wall().as_micros() as u64))
     }
 
     async fn merged_until(&self, progress: Topic<'_>) -> Result<u64, EngineError> {
@@ -259,13 +259,13 @@ impl<'a> WriteMerge<'a> {
         let keys = abilities.used_keys()?;
         // A shared store keeps its floors, so repeating a write is harmless. Half of the keys are left for clients.
         let stores_key =
-            key.is_from_client() || (!self.engine.is_shared() && keys.count() < inner.key_limits.keys_max / 2);
+            key.is_from_client() || (!self.engine.is_shared() && keys.count() < inner.options.key_limits.keys_max / 2);
         if !stores_key || matches!(logged, KeyUse::Used(_)) {
             return Ok((logged, None));
         }
         let lock = inner.locks.lock(&key.id, demand.timeout).await?;
         let keyed = KeyedWrite { name: self.name, id: key.id, fingerprint: key.fingerprint };
-        Ok(match keys.reserve(keyed, inner.key_limits, demand, receipt).await? {
+        Ok(match keys.reserve(keyed, inner.options.key_limits, demand, receipt).await? {
             Reserved::Used(fingerprint) => (KeyUse::Used(fingerprint), None),
             Reserved::Free(attempt) => {
                 // A retry is later than its original, so its key cannot have expired first.
@@ -297,7 +297,7 @@ impl<'a> WriteMerge<'a> {
     ) -> Result<(Outcome, Option<Delta>), EngineError> {
         let Self { engine, name, write, is_dry_run, .. } = *self;
         let inner = &engine.inner;
-        let (dot, retention) = (inner.clock.draw()?, inner.key_limits.retention);
+        let (dot, retention) = (inner.clock.draw()?, inner.options.key_limits.retention);
         let mut outcome = key_use.map_or_else(Outcome::Skipped, |it| write.outcome(seen, it, dot.actor, retention));
         if !matches!(outcome, Outcome::Skipped(_)) && write.expires_renewed(seen) {
             outcome = Outcome::Skipped(Unmergeable::Renewed);

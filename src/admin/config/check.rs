@@ -8,7 +8,7 @@ const FRAME_BYTES_MAX: u64 = 0x7FFF_FFFB;
 /// The largest limit on the size of an object.
 pub(super) const OBJECT_BYTES_MAX: u64 = FRAME_BYTES_MAX / 2;
 
-/// Checks all values. Every room relies on them without further checks.
+/// Checks all values. Other modules use them without further checks.
 ///
 /// # Errors
 /// The first key whose value is wrong, with the reason.

@@ -50,8 +50,7 @@ impl GuardFiles {
     }
 
     /// Does the same, but tries `security_file` whenever it exists. Returns the warnings.
-    pub(super) async fn check(settings: &Settings) -> Result<Vec<String>, ServerError> {
-        let config = &settings.config;
+    pub(super) async fn check(config: &Config) -> Result<Vec<String>, ServerError> {
         let Self { tls, commands, .. } = Self::read(config).await?;
         let mut warnings = Vec::from_iter(expiry_warning(tls.as_ref()));
         let draft = empty_draft(config).await?;
@@ -59,8 +58,8 @@ impl GuardFiles {
             warnings.extend(run_security_file(config, &draft, commands).await?.1);
         }
         // A restore from the archive may bring users too.
-        let starts_without_users = !may_have_users(config) && settings.config.archive_url.is_empty();
-        if starts_without_users && !settings.config.allow_anonymous && !draft.is_enabled() {
+        let starts_without_users = !may_have_users(config) && config.archive_url.is_empty();
+        if starts_without_users && !config.allow_anonymous && !draft.is_enabled() {
             return Err(ServerError::Anonymous);
         }
         Ok(warnings)

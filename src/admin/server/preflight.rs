@@ -67,7 +67,7 @@ pub(crate) async fn check_config(settings: &Settings) -> Result<Vec<String>, Ser
     Sockets::check(settings)?;
     etcd_options(settings)?;
     Archives::of(settings)?;
-    warnings.extend(GuardFiles::check(settings).await?);
+    warnings.extend(GuardFiles::check(config).await?);
     // Standbys and collectors need it even without a certificate.
     if let authorities @ Some(_) = named(&config.tls_ca_file) {
         TlsClient::new(&TlsClientFiles { authorities, certificate: None })?;

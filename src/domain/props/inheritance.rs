@@ -132,7 +132,7 @@ impl Inherits {
                 };
                 let inherited = of_type.properties().into_iter().filter(follows);
                 let kept = of_bucket.properties().into_iter().filter(|it| !follows(it));
-                // The default has no optional property, so one that its source lacks stays unset.
+                // Start without optional properties, so that the bucket loses those that its type has lost.
                 let mut props = BucketProps::default();
                 inherited.chain(kept).for_each(|it| props.set(it));
                 props

@@ -100,7 +100,7 @@ impl Inner {
     /// How the objects of a bucket expire.
     #[inline]
     pub(super) fn expiry(&self, props: &BucketProps) -> Expiry {
-        Expiry::of(props, self.expire_after_default)
+        Expiry::of(props, self.options.expiry.after_default)
     }
 
     /// The same for the present properties of a bucket.
