@@ -122,7 +122,7 @@ case $1 in
     whole-long) whole 180 --skip failover:: --skip datacenters:: ;;
     whole) whole '' --skip failover:: --skip datacenters:: ;;
     # This seed's schedule has a planned, an unplanned and a concurrent promotion, a restore, a moved and a lost directory,
-    # a full disk, an archive outage and a merge. tests/long.sh has the upgrade from earlier releases.
+    # a full disk, an archive outage and a merge. tests/long.sh has the upgrade from the previous release.
     failover) OMBAK_TEST_SEED=${OMBAK_TEST_SEED:-2914} cargo_test --test whole -- failover::{random_schedules,failover_and_failback,merges_after} ;;
     failovers) OMBAK_WHOLE_FAILOVERS=${OMBAK_WHOLE_FAILOVERS:-30} cargo_test --test whole -- failover::{random_schedules,a_restore_that_misses,a_mistaken,failovers_,merges_after} ;;
     failover-minio)
@@ -136,14 +136,14 @@ case $1 in
     datacenters-operations)
         in_datacenters datacenters::{catch_up,cut_off,operations}:: --skip an_earlier_release --skip a_lost_datacenter
         in_datacenters --ignored datacenters::operations::a_lost_datacenter ;;
-    # tests/long.sh builds the earlier releases.
+    # tests/long.sh builds the previous release.
     datacenters-upgrade) tests/long.sh datacenters_upgrade ;;
     downgrade) tests/long.sh downgrade ;;
     datacenters-scripts)
         examples/two-datacenters.sh
         ROUNDS=1 LOAD_RATE=20 LOAD_SECONDS=1 WARM_UP_SECONDS=1 benches/datacenters.sh ;;
     group) cargo_test --test group -- check:: operations:: releases:: security:: shards:: faults::{the_primary_is_killed,etcd_is_away} ;;
-    # All tests of groups, except the upgrade: tests/long.sh builds the earlier releases.
+    # All tests of groups, except the upgrade: tests/long.sh builds the previous release.
     group-faults) cargo_test --test group -- --skip members_of_an_earlier_release ;;
     # One round of some faults. tests/long.sh plays all of them.
     faults) tests/cassandra/faults.sh planted a_node_is_killed off_by_200_ms ;;

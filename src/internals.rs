@@ -150,7 +150,7 @@ pub mod session {
     pub use crate::api::pbc::session::{Connection, Ended, SessionOptions, serve};
 }
 pub mod store {
-    pub use crate::store::{CellPages, Demand, OpenObject, Records, Snapshot, Store, StoreBase};
+    pub use crate::store::{CellPages, Control, Demand, Objects, OpenObject, RecordStore, Records, Snapshot, Store};
     pub mod cassandra {
         pub use crate::store::cassandra::{CassandraOptions, CassandraStore, Clock, SystemClock};
         pub mod database {
@@ -178,9 +178,6 @@ pub mod store {
         pub use crate::store::embedded::{
             Disk, Durability, EmbeddedOptions, EmbeddedStore, OpenError, RowCounts, RowLimits, SystemDisk,
         };
-    }
-    pub mod memory {
-        pub use crate::store::memory::MemoryStore;
     }
 }
 pub mod telemetry {

@@ -15,7 +15,7 @@
 //! | `group` | Replication and failover of Atomix maps |
 //! | `security` | Users, logins and permissions |
 //! | `engine` | Executes operations: locks, clocks, conditions, expiry and change feeds |
-//! | `store` | Stores cells on disk, in Cassandra or in memory |
+//! | `store` | Stores cells on disk or in Cassandra |
 //! | `domain` | The CRDTs and causality, as pure functions |
 //! | `support` | Listeners, TLS, telemetry, receipts and memory budgets |
 #![warn(unreachable_pub)]

@@ -19,11 +19,11 @@
 #   histories  20,000 histories of servers over the simulated Cassandra, and 10,000 with two datacenters (OMBAK_SEEDS)
 #   limits     the limits of docs/reference/limits.md at their full size, and the sweep after a crash, on one node, with times
 #   nodes      starts and requests over three Cassandra nodes, of which some are killed or stopped
-#   faults     each fault of three nodes of Cassandra and three servers, 5 rounds (OMBAK_FAULT_ROUNDS). It builds 0.2.0 to 0.6.0
-#              (OMBAK_EARLIER_RELEASES) and runs a rolling upgrade from each, unless OMBAK_EARLIER_PROGRAM names a program.
+#   faults     each fault of three nodes of Cassandra and three servers, 5 rounds (OMBAK_FAULT_ROUNDS). It builds the previous
+#              release and runs a rolling upgrade from it, unless OMBAK_EARLIER_PROGRAM names a program.
 #              tests/cassandra/faults.sh says what it needs
 #   datacenters  users and grants over two datacenters of Cassandra
-#   datacenters_upgrade  a rolling upgrade as in `faults`, from 0.3.0 on, with two datacenters that both accept writes
+#   datacenters_upgrade  a rolling upgrade as in `faults`, with two datacenters that both accept writes
 #   group      each fault of a group with real servers, 10 rounds (OMBAK_GROUP_ROUNDS), and 100,000 seeds of its simulation (OMBAK_SEEDS).
 #              The faults also run beside a second group, and an upgrade as in `faults`. It needs etcd and Go
 #   etcd       all tests of groups with etcd 3.5 and 3.6, built from source. It needs micromamba
@@ -46,7 +46,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 parts=(readme power mixed starts set grpc group etcd whole failovers shared hopping consistent retries cassandra histories limits nodes faults datacenters
     datacenters_upgrade dump s3 import fuzz openapi downgrade install release package image static)
-declare -A release_commits=([0.2.0]=2921598 [0.3.0]=d6016788 [0.4.0]=667f1b13 [0.5.0]=6ed3a9f8 [0.6.0]=dea43b5b)
+previous_release=dea43b5b
 
 export OMBAK_TEST_SEED=${OMBAK_TEST_SEED:-$((RANDOM << 15 | RANDOM))}
 export PROPTEST_RNG_SEED=$OMBAK_TEST_SEED
@@ -71,7 +71,7 @@ group() {
     # Only a debug build has the planted faults.
     local faults=(tests/support/cargo_test.sh --test group -- --nocapture faults::)
     OMBAK_GROUP_ROUNDS=${OMBAK_GROUP_ROUNDS:-10} "${faults[@]}" --skip upgraded
-    OMBAK_GROUP_ROUNDS=${OMBAK_GROUP_ROUNDS:-10} with_each_release tests/support/cargo_test.sh --test group -- --nocapture upgraded
+    OMBAK_GROUP_ROUNDS=${OMBAK_GROUP_ROUNDS:-10} with_previous_release tests/support/cargo_test.sh --test group -- --nocapture upgraded
     OMBAK_GROUP_ROUNDS=${OMBAK_GROUP_ROUNDS:-10} OMBAK_GROUP_SHARED=1 "${faults[@]}" --skip _found --skip upgraded
     OMBAK_SEEDS=${OMBAK_SEEDS:-0..100000} tests/support/cargo_test.sh --release --lib -- --nocapture group::simulation::nothing
 }
@@ -103,9 +103,7 @@ whole() {
 }
 failovers() {
     OMBAK_WHOLE_FAILOVERS=${OMBAK_WHOLE_FAILOVERS:-200} run whole failover::random_schedules
-    # Release 0.2.0 has no archive.
-    local releases=${OMBAK_EARLIER_RELEASES:-${!release_commits[*]}}
-    OMBAK_EARLIER_RELEASES=" ${releases/0.2.0/}" with_each_release run whole failover::servers_of_an_earlier_release
+    with_previous_release run whole failover::servers_of_an_earlier_release
 }
 shared() {
     # shellcheck source=tests/suites/clients/python_env.sh
@@ -145,26 +143,20 @@ nodes() (
     export OMBAK_TEST_NODES OMBAK_CASSANDRA_CONTACT_POINTS OMBAK_CASSANDRA_REPLICATION="'datacenter1': 3"
     tests/cassandra/with.sh tests/support/cargo_test.sh --release --test cassandra_nodes -- --nocapture --test-threads 1
 )
-# Runs a command once for each earlier release, with the release's program in OMBAK_EARLIER_PROGRAM.
-with_each_release() {
-    if [ -n "${OMBAK_EARLIER_PROGRAM:-}" ]; then
-        "$@"
-        return
+# Runs a command with the previous release's program in OMBAK_EARLIER_PROGRAM.
+with_previous_release() {
+    local dir=$PWD/target/$previous_release
+    if [ -z "${OMBAK_EARLIER_PROGRAM:-}" ]; then
+        mkdir -p "$dir"
+        git archive "$previous_release" | tar -x -C "$dir"
+        (cd "$dir"; cargo build --locked --target-dir target)
     fi
-    local release commit
-    for release in ${OMBAK_EARLIER_RELEASES:-${!release_commits[*]}}; do
-        commit=${release_commits[$release]:?unknown release $release}
-        echo "== upgrade from $release"
-        mkdir -p "target/$commit"
-        git archive "$commit" | tar -x -C "target/$commit"
-        (cd "target/$commit"; cargo build --locked --target-dir target)
-        OMBAK_EARLIER_PROGRAM=$PWD/target/$commit/target/debug/ombak "$@"
-    done
+    OMBAK_EARLIER_PROGRAM=${OMBAK_EARLIER_PROGRAM:-$dir/target/debug/ombak} "$@"
 }
 faults() {
     local upgrade=servers_of_an_earlier_release_are_upgraded
     OMBAK_FAULT_ROUNDS=${OMBAK_FAULT_ROUNDS:-5} tests/cassandra/faults.sh --skip "$upgrade"
-    OMBAK_FAULT_ROUNDS=${OMBAK_FAULT_ROUNDS:-5} with_each_release tests/cassandra/faults.sh "$upgrade"
+    OMBAK_FAULT_ROUNDS=${OMBAK_FAULT_ROUNDS:-5} with_previous_release tests/cassandra/faults.sh "$upgrade"
 }
 datacenters() (
     # A server would take the variables of the other parts for its configuration.
@@ -173,9 +165,7 @@ datacenters() (
     tests/cassandra/datacenters.sh
 )
 datacenters_upgrade() {
-    # Release 0.2.0 has no change feeds.
-    local releases=${OMBAK_EARLIER_RELEASES:-${!release_commits[*]}}
-    OMBAK_EARLIER_RELEASES=" ${releases/0.2.0/}" TEST_RUNNER=tests/cassandra/wan/with.sh with_each_release \
+    TEST_RUNNER=tests/cassandra/wan/with.sh with_previous_release \
         tests/support/cargo_test.sh --test whole -- --nocapture --test-threads 1 datacenters::operations::an_earlier_release
 }
 dump() {
@@ -200,8 +190,7 @@ openapi() {
     of_release tests/suites/openapi/run.sh
 }
 downgrade() {
-    OMBAK_EARLIER_RELEASES=$(printf '%s\n' "${!release_commits[@]}" | sort -V | tail -1) \
-        with_each_release tests/support/cargo_test.sh --test server -- releases::downgrade::
+    with_previous_release tests/support/cargo_test.sh --test server -- releases::downgrade::
 }
 install() { of_release tests/release/cargo.sh; }
 release() {

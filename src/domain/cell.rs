@@ -12,15 +12,12 @@ use super::object_size;
 /// The kind of a map's field. Riak returns fields of one name in this order (`riak-behaviour.md#values`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum FieldKind {
-    /// A counter.
     Counter,
     /// A last-writer-wins register.
     Register,
     /// A map inside the map.
     Map,
-    /// A flag.
     Flag,
-    /// A set.
     Set,
 }
 
@@ -29,7 +26,6 @@ pub enum FieldKind {
 pub struct FieldName {
     /// The name. It may be any bytes, or empty.
     pub name: Bytes,
-    /// The kind.
     pub kind: FieldKind,
 }
 

@@ -9,7 +9,6 @@ use super::index::{self, IndexEntry};
 /// A plain value with its metadata. A tombstone is one too: an empty value that is marked as `deleted`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Content {
-    /// The value.
     pub value: Bytes,
     /// The media type, if the writer gave one.
     pub content_type: Option<Bytes>,

@@ -8,11 +8,15 @@ const UNIX_SECONDS: RangeInclusive<u64> = 1_000_000_000..=100_000_000_000;
 const TEXT_BYTES_MAX: usize = 64;
 
 /// What a value that is not a deadline looks like.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum InvalidDeadline {
+    #[error("looks like milliseconds")]
     Milliseconds,
+    #[error("looks like a duration")]
     Duration,
+    #[error("is before September 2001 and so looks like an unset time")]
     Unset,
+    #[error("is not a valid time")]
     Other,
 }
 

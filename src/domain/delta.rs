@@ -11,7 +11,6 @@ use super::floor::{Floor, FloorTarget, Floors};
 pub struct Delta {
     /// The request's dot. All cells have it, except those that were [merged](Self::merging).
     pub dot: Dot,
-    /// Cells to put.
     pub puts: Vec<Cell>,
     /// Floors to raise. Their contexts never cover the request's own dot.
     pub floors: Vec<Floor>,

@@ -81,7 +81,7 @@ impl Expiry {
     #[inline]
     pub(crate) fn of(props: &BucketProps, ttl_default: Duration) -> Self {
         let ttl = Some(props.expire_after().unwrap_or(ttl_default)).filter(|ttl| !ttl.is_zero());
-        Self { ttl, field: props.deadline_field().map(|name| DeadlineField::new(&name, props.datatype.is_some())) }
+        Self { ttl, field: props.deadline_field().map(|name| DeadlineField::new(name, props.datatype.is_some())) }
     }
 
     /// Lets nothing expire.

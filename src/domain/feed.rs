@@ -18,8 +18,7 @@ use super::key::{BucketName, LEDGER_TYPE, ObjectName};
 use super::search::Catalog;
 
 const TOKEN_VERSION: u8 = 1;
-/// An encoded token has its issue time in the low bits of one word, and its prefix hash in the high bits. Servers and
-/// commands of 0.3.0 can therefore use the token: they read the word as a time in the future.
+/// An encoded token has its issue time in the low bits of one word, and its prefix hash in the high bits.
 const ISSUED_BITS: u32 = 44;
 const ISSUED_MS_MAX: u64 = (1 << ISSUED_BITS) - 1;
 

@@ -89,6 +89,7 @@ impl Floors {
     }
 
     /// All floors, by place.
+    #[cfg(test)]
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&FloorTarget, &CausalContext)> {
         self.0.iter()
     }

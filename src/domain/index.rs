@@ -33,7 +33,6 @@ pub enum IndexFailure {
     Parsing {
         /// The index.
         name: Bytes,
-        /// The value.
         value: Bytes,
     },
     /// The name of the index ends neither in `_bin` nor in `_int`.
@@ -54,7 +53,6 @@ pub struct IndexError(pub Vec<IndexFailure>);
 pub struct IndexEntry {
     /// The index's name, in lower case.
     pub index: Bytes,
-    /// The term.
     pub term: Term,
 }
 
@@ -80,7 +78,6 @@ impl Term {
 /// The kind of the terms of an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TermKind {
-    /// Integers.
     Integer,
     /// Bytes.
     Binary,

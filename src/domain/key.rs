@@ -13,7 +13,6 @@ pub(crate) const LEDGER_TYPE: &[u8] = b"any";
 /// A bucket: a name inside a bucket type.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BucketName {
-    /// The bucket type.
     pub bucket_type: Bytes,
     /// The bucket's own name. Some requests accept an empty one (`riak-behaviour.md#names`).
     pub bucket: Bytes,

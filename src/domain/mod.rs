@@ -35,7 +35,6 @@ pub(crate) mod props;
 pub(crate) mod quorum;
 pub(crate) mod refusal;
 pub(crate) mod replacement;
-pub(crate) mod replica;
 pub(crate) mod riak_clock;
 pub(crate) mod riak_object;
 pub(crate) mod ring;

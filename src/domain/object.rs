@@ -173,7 +173,6 @@ pub(crate) struct Put {
     pub content: Content,
     /// The context of the writer. It is empty for a blind write.
     pub context: CausalContext,
-    /// The conditions.
     pub condition: PutCondition,
 }
 

@@ -22,7 +22,7 @@ pub(crate) enum Reason {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Refusal {
+pub(crate) struct FinalRefusal {
     /// The position of the refused write in its transaction. It is 255 for a whole transaction, and 0 for a single write.
     pub(crate) entry: u8,
     pub(crate) reason: Reason,
@@ -80,7 +80,7 @@ impl Reason {
     }
 }
 
-impl Refusal {
+impl FinalRefusal {
     /// The value to store for a request with this fingerprint.
     pub(crate) fn fingerprint(self, of_request: u64) -> u64 {
         prefix(of_request) | u64::from(u16::from_be_bytes([self.entry, self.reason.number()]))
@@ -105,11 +105,11 @@ mod tests {
     #[test]
     fn a_refusal_is_recognized_only_for_its_request() {
         for number in (0..100).chain(128..=135) {
-            let refusal = Refusal { entry: 99, reason: Reason::from_number(number) };
+            let refusal = FinalRefusal { entry: 99, reason: Reason::from_number(number) };
             assert_eq!(refusal.reason.number(), number);
-            assert_eq!(Refusal::decode(refusal.fingerprint(7), 7), Some(refusal));
-            assert_eq!(Refusal::decode(refusal.fingerprint(7), 8), None);
+            assert_eq!(FinalRefusal::decode(refusal.fingerprint(7), 7), Some(refusal));
+            assert_eq!(FinalRefusal::decode(refusal.fingerprint(7), 8), None);
         }
-        assert_eq!(Refusal::decode(7, 7), None);
+        assert_eq!(FinalRefusal::decode(7, 7), None);
     }
 }

@@ -23,7 +23,6 @@ impl LiveCells {
         Self(cells)
     }
 
-    /// All cells.
     pub fn all(&self) -> &[Cell] {
         &self.0
     }
@@ -73,7 +72,6 @@ pub enum Selection {
     Key(CellKey),
     /// The data type content at a path or under it.
     Subtree(Path),
-    /// All siblings.
     Siblings,
 }
 

@@ -39,7 +39,7 @@ pub(crate) enum KeyUse {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Outcome {
+pub(crate) enum MergeOutcome {
     Merged,
     /// The primary already has the write or its retry.
     Present,
@@ -154,20 +154,26 @@ impl StrandedWrite {
     }
 
     /// `clock_skew_max` is how much earlier than the write a retry on another server can be dated.
-    pub(crate) fn outcome(&self, seen: &LiveCells, key_use: KeyUse, own: ActorId, clock_skew_max: Duration) -> Outcome {
+    pub(crate) fn outcome(
+        &self,
+        seen: &LiveCells,
+        key_use: KeyUse,
+        own: ActorId,
+        clock_skew_max: Duration,
+    ) -> MergeOutcome {
         let (Dot { actor, time }, writers) = (self.delta.dot, object::context_of(seen));
         let may_be_retry = |&(other, written): &(ActorId, Time)| {
             other != actor && Duration::from_micros(self.key.time.0.saturating_sub(written.0)) <= clock_skew_max
         };
-        Outcome::Skipped(match key_use {
-            KeyUse::Used(fingerprint) if fingerprint == self.key.fingerprint => return Outcome::Present,
+        MergeOutcome::Skipped(match key_use {
+            KeyUse::Used(fingerprint) if fingerprint == self.key.fingerprint => return MergeOutcome::Present,
             KeyUse::Used(_) => Unmergeable::KeyReused,
             KeyUse::Unknown if self.key.is_from_client() && writers.entries().iter().any(may_be_retry) => {
                 Unmergeable::KeyExpired
             }
             _ if actor == own || writers.time_of(actor) > Some(time) => Unmergeable::SameActor,
             _ if self.is_second_import(seen) => Unmergeable::ImportedTwice,
-            _ => return Outcome::Merged,
+            _ => return MergeOutcome::Merged,
         })
     }
 
@@ -181,7 +187,7 @@ impl StrandedWrite {
     /// The change to the object. `props` is `None` for an entry of the ledger.
     pub(crate) fn resolve(
         &self,
-        outcome: Outcome,
+        outcome: MergeOutcome,
         (seen, offsets): (&LiveCells, &LiveCells),
         props: Option<&BucketProps>,
         dot: Dot,
@@ -190,12 +196,14 @@ impl StrandedWrite {
         let kept = surviving(seen.all(), &removed);
         let mut cells = Vec::new();
         match outcome {
-            Outcome::Skipped(_) => return None,
-            Outcome::Present if floors.is_empty() => return None,
+            MergeOutcome::Skipped(_) => return None,
+            MergeOutcome::Present if floors.is_empty() => return None,
             // The retry could not remove the stranded writes that came before it. The presence changes the ETag.
-            Outcome::Present if kept.data_type_clock().is_empty() => {}
-            Outcome::Present => cells.extend(self.delta.puts.iter().filter(|it| it.key.is_root_presence()).cloned()),
-            Outcome::Merged => {
+            MergeOutcome::Present if kept.data_type_clock().is_empty() => {}
+            MergeOutcome::Present => {
+                cells.extend(self.delta.puts.iter().filter(|it| it.key.is_root_presence()).cloned())
+            }
+            MergeOutcome::Merged => {
                 let offsets = surviving(offsets.all(), &removed);
                 let adjusted = |cell: &Cell| match share(cell).zip(of_same_actor(&offsets, cell).and_then(share)) {
                     Some((total, offset)) if cell.dot == self.delta.dot => with_share(cell, difference(total, offset)),
@@ -218,7 +226,7 @@ impl StrandedWrite {
     /// the actor's share also removes the offset.
     pub(crate) fn next_offsets(
         &self,
-        outcome: Outcome,
+        outcome: MergeOutcome,
         seen: &LiveCells,
         offsets: &LiveCells,
     ) -> (Vec<Cell>, Vec<Floor>) {
@@ -226,7 +234,7 @@ impl StrandedWrite {
         let (kept, kept_offsets) = (surviving(seen.all(), &removed), surviving(offsets.all(), &removed));
         let next = |(cell, total): (&Cell, CounterShare)| {
             let offset = match (outcome, of_same_actor(&kept, cell)) {
-                (Outcome::Merged, _) => share(of_same_actor(&kept_offsets, cell)?)?,
+                (MergeOutcome::Merged, _) => share(of_same_actor(&kept_offsets, cell)?)?,
                 (_, Some(stored)) if stored.dot.time > cell.dot.time => return None,
                 (_, stored) => difference(total, stored.and_then(share).unwrap_or_default()),
             };

@@ -14,7 +14,6 @@ use super::{Engine, EngineError, NamesRequest};
 use crate::domain::feed::{Cursor, Event, Token, encode_bucket};
 use crate::domain::key::{BucketName, ObjectName, separator};
 use crate::store::FenceReason;
-use crate::store::change_log::ChangeLog;
 use crate::support::budget::SMALL_BYTES_MAX;
 use crate::support::fault;
 use crate::support::join::try_join_all;
@@ -122,7 +121,7 @@ impl Engine {
             Since::Start | Since::Now => {
                 let (history, _) = self.feed_of(&bucket).ok_or(FeedError::Off)?;
                 let cursor = Cursor {
-                    position: self.change_log()?.head(&bucket).await?,
+                    position: self.inner.store.change_log().head(&bucket).await?,
                     listed: matches!(since, Since::Start).then(Bytes::new),
                 };
                 Token { history, issued_ms: u64::MAX, prefix_hash: 0, age_max_ms: u64::MAX, cursor }
@@ -151,15 +150,7 @@ impl Engine {
     }
 
     fn is_replaced(&self) -> bool {
-        self.inner.store.abilities().fence.is_some_and(|fence| fence.cause() == Some(FenceReason::Replaced))
-    }
-
-    fn change_log(&self) -> Result<&dyn ChangeLog, StoreError> {
-        self.inner
-            .store
-            .abilities()
-            .change_log
-            .ok_or_else(|| StoreError::failed("this store does not support change feeds"))
+        self.inner.store.fence().cause() == Some(FenceReason::Replaced)
     }
 }
 
@@ -187,7 +178,7 @@ impl ChangeFeed {
                 break;
             }
             let count = if read == 0 { limit } else { ENTRIES_TOGETHER };
-            let entries = self.engine.change_log()?.read(&self.bucket, page.next.position, count).await?;
+            let entries = self.engine.inner.store.change_log().read(&self.bucket, page.next.position, count).await?;
             let entries = entries
                 .ok_or(FeedError::Gone("entries newer than the token have already been removed from the feed"))?;
             for (position, key, event) in entries.keys {
@@ -232,9 +223,6 @@ impl ChangeFeed {
     }
 
     /// For each key, whether it has no object now. A damaged object counts as present.
-    ///
-    /// # Errors
-    /// When the store does not answer.
     pub(crate) async fn are_deleted(&self, keys: &[Bytes]) -> Result<Vec<bool>, EngineError> {
         let is_deleted = async |key: &Bytes| {
             let name = ObjectName { bucket: self.bucket.clone(), key: key.clone() };
@@ -258,7 +246,7 @@ impl ChangeFeed {
     /// # Errors
     /// When the page may lack changes.
     pub(crate) async fn confirm(&mut self, page: &Page) -> Result<(), FeedError> {
-        self.engine.change_log()?.sync().await?;
+        self.engine.inner.store.change_log().sync().await?;
         self.renew()?;
         self.token.cursor = page.next.clone();
         Ok(())
@@ -267,9 +255,7 @@ impl ChangeFeed {
     /// Waits until another page may have keys, after one that had no more. This is cancellation safe.
     pub(crate) async fn wait(&self) {
         sleep(PACE).await;
-        if let Ok(log) = self.engine.change_log() {
-            log.wait(&self.bucket, self.token.cursor.position).await;
-        }
+        self.engine.inner.store.change_log().wait(&self.bucket, self.token.cursor.position).await;
     }
 
     /// Checks that the feed has missed nothing since the token was made, and makes it anew. Returns the retention.
@@ -281,7 +267,7 @@ impl ChangeFeed {
         let age_max_ms = self.engine.age_max(&props).map_or(u64::MAX, |age| age.as_millis() as u64);
         // Changing the deadline field can bring expired objects back, unless nothing could expire before.
         let had_no_expiry = self.token.history == history && self.token.age_max_ms == u64::MAX;
-        let history = props.deadline_field().map_or(history, |field| xxh3_64_with_seed(&field, history));
+        let history = props.deadline_field().map_or(history, |field| xxh3_64_with_seed(field, history));
         if had_no_expiry {
             self.token.history = history;
         }

@@ -1,12 +1,14 @@
 //! The hybrid logical clock, which issues the dots of this server.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use crate::domain::context::CausalContext;
 use crate::domain::dot::{ActorId, Dot, Time};
-use crate::store::{Grant, Store};
+use crate::store::{Control, Grant};
 use crate::support::receipt::StoreError;
 use crate::support::wall_clock::{self, ACTOR_LEAD_MAX};
 
@@ -20,7 +22,7 @@ pub(super) type WallClock = Arc<dyn Fn() -> Duration + Send + Sync>;
 /// Issues dots, as far as the store's [`Grant`] allows. No time is issued twice, even after a crash, or when the wall
 /// clock is set back.
 pub(super) struct HybridClock {
-    store: Arc<dyn Store>,
+    store: Arc<dyn Control>,
     wall: WallClock,
     actor: AtomicU64,
     /// The last time that was issued. It falls only when an actor that was far ahead is replaced.
@@ -37,12 +39,12 @@ impl HybridClock {
     ///
     /// # Errors
     /// When the store grants no times.
-    pub(super) fn new(store: Arc<dyn Store>) -> Result<Self, StoreError> {
+    pub(super) fn new(store: Arc<dyn Control>) -> Result<Self, StoreError> {
         Self::with_wall(store, Arc::new(wall_clock::now))
     }
 
-    /// The same with another wall clock than that of the system.
-    pub(super) fn with_wall(store: Arc<dyn Store>, wall: WallClock) -> Result<Self, StoreError> {
+    /// A clock that reads `wall` instead of the system's wall clock.
+    pub(super) fn with_wall(store: Arc<dyn Control>, wall: WallClock) -> Result<Self, StoreError> {
         let Grant { actor, after, until } = store.grant(Time(0))?;
         let asks_after = AtomicU64::new(after.0.midpoint(until.0.max(after.0)));
         let (actor, issued) = (AtomicU64::new(actor.0), AtomicU64::new(after.0));
@@ -54,15 +56,12 @@ impl HybridClock {
         (self.wall)()
     }
 
-    /// The same in microseconds.
+    /// The wall clock's time, in microseconds.
     pub(super) fn now(&self) -> Time {
         Time(u64::try_from(self.wall().as_micros()).unwrap_or(u64::MAX))
     }
 
     /// Makes a context cover no dot of this server that is not issued yet.
-    ///
-    /// # Errors
-    /// When it has a later one, and the store grants no times.
     pub(super) fn clamp(&self, context: &mut CausalContext) -> Result<(), StoreError> {
         let issued = self.issued();
         if context.time_of(issued.actor).is_some_and(|time| time > issued.time) {
@@ -112,16 +111,16 @@ impl HybridClock {
     /// Asks for a grant that includes the next time.
     fn ask(&self, wall: u64) -> Result<(), StoreError> {
         // After a panic in here, the next caller just asks again.
-        let _asking = self.asking.lock().unwrap_or_else(PoisonError::into_inner);
+        let _asking = self.asking.lock();
         let mut needed = wall.max(self.issued.load(Ordering::Acquire) + 1);
-        let clocks = self.store.abilities().clocks.filter(|_| is_far_ahead(needed, wall));
-        match clocks {
-            Some(clocks) => clocks.replace_actor(Time(wall))?,
-            None if self.asks_after.load(Ordering::Acquire) >= needed => return Ok(()),
-            None => {}
+        let is_ahead = is_far_ahead(needed, wall);
+        if is_ahead {
+            self.store.replace_actor(Time(wall))?;
+        } else if self.asks_after.load(Ordering::Acquire) >= needed {
+            return Ok(());
         }
-        let Grant { actor, after, until } = self.store.grant(Time(if clocks.is_some() { wall } else { needed }))?;
-        if clocks.is_some() && self.actor.load(Ordering::Acquire) != actor.0 {
+        let Grant { actor, after, until } = self.store.grant(Time(if is_ahead { wall } else { needed }))?;
+        if is_ahead && self.actor.load(Ordering::Acquire) != actor.0 {
             let ahead_s = (needed - wall) / 1_000_000;
             tracing::warn!(ahead_s, "earlier writes have times in the future, so the server continues as a new actor");
             self.go_on_as(actor, |_| after.0);
@@ -156,11 +155,11 @@ fn is_far_ahead(time_us: u64, wall_us: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::memory::MemoryStore;
+    use crate::tests::SlowStore;
 
     #[tokio::test]
     async fn times_rise_strictly_even_when_many_are_drawn_at_once() {
-        let clock = Arc::new(HybridClock::new(Arc::new(MemoryStore::new(ActorId(1)))).unwrap());
+        let clock = Arc::new(HybridClock::new(Arc::new(SlowStore::new(ActorId(1)))).unwrap());
         let draw = |clock: Arc<HybridClock>| async move {
             let mut times = Vec::new();
             for _ in 0..1000 {

@@ -21,7 +21,8 @@ impl Inner {
 impl Engine {
     /// Checks that conditional writes exclude each other across all servers.
     pub(crate) fn check_consistency(&self) -> Result<(), EngineError> {
-        if self.inner.store.abilities().has_local_conditions { Err(EngineError::ConsistentUnavailable) } else { Ok(()) }
+        let are_global = self.inner.store.mode().shared().is_none_or(|shared| shared.has_global_conditions());
+        if are_global { Ok(()) } else { Err(EngineError::ConsistentUnavailable) }
     }
 }
 

@@ -29,7 +29,7 @@ impl Engine {
         self.delete_if(name, request, guarantees, Conditions::NONE, receipt)
     }
 
-    /// The same, if conditions on the object's fields hold too.
+    /// Deletes an object if the conditions on its fields hold.
     pub(crate) async fn delete_if(
         &self,
         name: &ObjectName,

@@ -11,7 +11,7 @@ use crate::domain::object::ObjectError;
 use crate::domain::props::{Hook, PropsError};
 use crate::domain::quorum::QuorumError;
 use crate::support::budget::NoMemory;
-use crate::support::receipt::{DeadlineMistake, StoreError};
+use crate::support::receipt::{ErrorClass, StoreError};
 use crate::support::telemetry::request::Severity;
 
 /// Why an operation failed. Nothing of it was applied, unless the store failed while it was writing.
@@ -90,6 +90,56 @@ pub enum EngineError {
         /// The part of the data, such as the bucket types.
         what: &'static str,
     },
+    /// The idempotency key of a write was used for another one.
+    #[error("this idempotency key was used for another request to this object")]
+    KeyReused,
+    /// An earlier attempt with the same idempotency key got a final refusal, whose details were not stored.
+    #[error(
+        "nothing was written, because an earlier attempt with this idempotency key was refused as final: it {fault}"
+    )]
+    RefusedBefore { fault: RefusedFor },
+    /// The store cannot change or read several objects atomically.
+    #[error(
+        "transactions and atomic reads need the embedded store, so nothing was done. With Cassandra, keep related \
+         values in one map, or send the writes with stop_on_failure, an idempotency key and final=true"
+    )]
+    NoTransactions,
+    /// The writes of a transaction together exceed the limits of one update.
+    #[error(
+        "nothing was written, because the transaction is too large: all its writes together are limited to \
+         {elements_max} members, fields and metadata entries (update_elements_max), and their names are limited by \
+         update_names_bytes_max"
+    )]
+    LargeTransaction { elements_max: usize },
+    /// The idempotency key was used during the backup from which the store was restored.
+    #[error(
+        "this idempotency key was used during the backup that was restored, which may lack its write: read the object"
+    )]
+    KeyInDoubt,
+    /// A stored map is too large to be compared with its replacement.
+    #[error(
+        "nothing was written, because the stored map is too large to be replaced: change it with updates, or delete \
+         it first"
+    )]
+    MapTooLarge,
+    /// The request depends on whether an object has expired.
+    #[error(
+        "objects that can expire are unavailable, because the server's clock has jumped or is out of sync: try again \
+         later, or use another server"
+    )]
+    WrongClock,
+    /// A write has an invalid value in the field that `expire_at_field` names.
+    #[error(
+        "nothing was written, because the deadline in the bucket's expire_at_field {0}: send Unix seconds, or \
+         an RFC 3339 time with an offset, such as 2030-01-31T12:00:00Z"
+    )]
+    InvalidDeadline(#[from] InvalidDeadline),
+    /// An earlier attempt of a batch rejected this write, and then made later writes to the same object.
+    #[error(
+        "this write was rejected when the batch was first sent, and was not applied: to try it again, use a new \
+         idempotency key"
+    )]
+    RejectedInBatch,
     /// The store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -104,19 +154,57 @@ impl From<NoMemory> for EngineError {
     }
 }
 
-impl From<InvalidDeadline> for EngineError {
-    fn from(error: InvalidDeadline) -> Self {
-        let mistake = match error {
-            InvalidDeadline::Milliseconds => DeadlineMistake::Milliseconds,
-            InvalidDeadline::Duration => DeadlineMistake::Duration,
-            InvalidDeadline::Unset => DeadlineMistake::Unset,
-            InvalidDeadline::Other => DeadlineMistake::Other,
-        };
-        Self::Store(StoreError::InvalidDeadline { mistake })
-    }
+/// What was wrong with a refused write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub(crate) enum RefusedFor {
+    #[error("was invalid for the stored object")]
+    Invalid,
+    #[error("removed a member or field that did not exist")]
+    NotPresent,
+    #[error("made the object exceed a limit")]
+    OverLimit,
+    #[error("conflicted with the stored object")]
+    Conflict,
 }
 
 impl EngineError {
+    pub(crate) fn class(&self) -> ErrorClass {
+        match self {
+            Self::Store(error) => error.class(),
+            Self::Context(_)
+            | Self::TooManyActors(_)
+            | Self::Index(_)
+            | Self::Props(_)
+            | Self::InvalidDeadline(_)
+            | Self::RefusedBefore { fault: RefusedFor::Invalid } => ErrorClass::Invalid,
+            Self::NoSuchType => ErrorClass::NoSuchType,
+            Self::NoDataType | Self::DataTypeMismatch { .. } => ErrorClass::WrongType,
+            Self::Update(UpdateError::MemberNotPresent(_) | UpdateError::FieldNotPresent(_))
+            | Self::RefusedBefore { fault: RefusedFor::NotPresent } => ErrorClass::NotPresent,
+            Self::UpdateLimit(_)
+            | Self::KeyTooLarge { .. }
+            | Self::BucketTooLarge { .. }
+            | Self::Object(ObjectError::TooLarge(_))
+            | Self::LargeTransaction { .. }
+            | Self::MapTooLarge
+            | Self::RefusedBefore { fault: RefusedFor::OverLimit } => ErrorClass::OverLimit,
+            Self::Update(UpdateError::CounterOverflow | UpdateError::FieldExists)
+            | Self::Object(_)
+            | Self::Quorum(_)
+            | Self::Precommit(_)
+            | Self::ConsistentUnavailable
+            | Self::MustAllowMult
+            | Self::NoTransactions
+            | Self::KeyInDoubt
+            | Self::RejectedInBatch
+            | Self::RefusedBefore { fault: RefusedFor::Conflict } => ErrorClass::Conflict,
+            Self::KeyReused => ErrorClass::KeyReused,
+            Self::ValueTooLarge => ErrorClass::ResponseTooLarge,
+            Self::Timeout | Self::WrongClock => ErrorClass::Unavailable,
+            Self::LaterRelease { .. } | Self::Random(_) => ErrorClass::Fault,
+        }
+    }
+
     /// The text, with the key of the configuration if a limit is the reason.
     pub(crate) fn with_setting(&self) -> String {
         let key = match self {
@@ -138,6 +226,8 @@ impl EngineError {
         match self {
             Self::Store(error) => error.severity(),
             Self::Random(_) => Severity::Fault,
+            Self::WrongClock => Severity::Known,
+            Self::MapTooLarge => Severity::Limit,
             _ => Severity::None,
         }
     }

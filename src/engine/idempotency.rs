@@ -15,10 +15,10 @@ use crate::domain::idempotency::{Fingerprint, UsedKey};
 use crate::domain::key::ObjectName;
 use crate::domain::props::BucketProps;
 use crate::domain::quorum::Level;
-use crate::domain::refusal::Refusal;
+use crate::domain::refusal::FinalRefusal;
 use crate::store::used_keys::{Attempt, KeyLimits, KeyedWrite, Reserved};
 use crate::store::{Demand, Store};
-use crate::support::receipt::{Receipt, StoreError};
+use crate::support::receipt::Receipt;
 use crate::support::telemetry::task::{self, AbortOnDropHandle};
 
 /// The pause between two searches for old keys is a quarter of their retention, but at least this.
@@ -35,7 +35,7 @@ pub(super) enum Once<'a> {
     /// It has taken effect before.
     Repeated,
     /// It has got a final refusal before.
-    Refused(Refusal),
+    Refused(FinalRefusal),
 }
 
 impl Once<'_> {
@@ -75,7 +75,7 @@ impl Engine {
     ///
     /// # Errors
     /// When the key is used by anything but the same placeholder.
-    pub(crate) async fn store_placeholder(
+    pub(super) async fn store_placeholder(
         &self,
         name: &ObjectName,
         guarantees: &Guarantees,
@@ -105,21 +105,20 @@ impl Inner {
         of_write: Demand,
         receipt: &mut Receipt,
     ) -> Result<Once<'a>, EngineError> {
-        let abilities = self.store.abilities();
         let demand = self.demand(Level::majority(props.n_val), nonzero(Some(of_write.timeout)));
         let demand = Demand { is_conditional: of_write.is_conditional || guarantees.is_retry, ..demand };
         let _lock = self.locks.lock(&write.id, demand.timeout).await?;
-        let _entered = abilities.enter()?;
+        let _entered = self.store.fence().enter()?;
         let _sync = self.sync_on_write(props, guarantees.sync_on_write, receipt);
-        match abilities.used_keys()?.reserve(write, self.options.key_limits, demand, receipt).await? {
+        match self.store.used_keys().reserve(write, self.options.key_limits, demand, receipt).await? {
             Reserved::Free(attempt) => Ok(Once::First { attempt, _lock }),
             Reserved::Used(fingerprint) if fingerprint == write.fingerprint => {
                 receipt.note_replayed();
                 Ok(Once::Repeated)
             }
-            Reserved::Used(UsedKey::IN_DOUBT) => Err(StoreError::KeyInDoubt.into()),
+            Reserved::Used(UsedKey::IN_DOUBT) => Err(EngineError::KeyInDoubt),
             Reserved::Used(stored) => {
-                let refusal = Refusal::decode(stored, write.fingerprint).ok_or(StoreError::KeyReused)?;
+                let refusal = FinalRefusal::decode(stored, write.fingerprint).ok_or(EngineError::KeyReused)?;
                 receipt.has_final_refusal = true;
                 Ok(Once::Refused(refusal))
             }
@@ -130,11 +129,11 @@ impl Inner {
     pub(super) async fn use_key(
         &self,
         once: &mut Once<'_>,
-        refusal: Option<Refusal>,
+        refusal: Option<FinalRefusal>,
         receipt: &mut Receipt,
     ) -> Result<(), EngineError> {
         let Some(attempt) = once.attempt() else { return Ok(()) };
-        let _entered = self.store.abilities().enter()?;
+        let _entered = self.store.fence().enter()?;
         attempt.commit_alone(refusal, receipt).await?;
         receipt.has_final_refusal = refusal.is_some();
         Ok(())
@@ -149,8 +148,7 @@ pub(super) fn start_forgetting(store: &Arc<dyn Store>, limits: KeyLimits) -> Abo
 async fn forget(store: Weak<dyn Store>, limits: KeyLimits) {
     sleep(PAUSE_MIN).await;
     while let Some(store) = store.upgrade() {
-        let Some(keys) = store.abilities().used_keys else { return };
-        if let Err(error) = keys.forget(limits).await {
+        if let Err(error) = store.used_keys().forget(limits).await {
             // Whatever fails here fails the writes of clients too, and is logged there.
             tracing::debug!(%error, "cannot remove old idempotency keys; the next cleanup will retry");
         }

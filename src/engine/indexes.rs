@@ -1,26 +1,24 @@
 //! Index queries. The results are read page by page, while the client takes them, so that a query never needs more
 //! memory than a page.
 
-use std::iter;
 use std::ops::Bound;
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::expiry::ages::{AGES_TOGETHER, Alive};
+use super::expiry::ages::AGES_TOGETHER;
 use super::listing::read_before;
 use super::{Engine, EngineError};
 use crate::domain::index::{IndexRange, Posting, Term};
 use crate::domain::key::BucketName;
 use crate::domain::pattern::Pattern;
-use crate::support::receipt::{Receipt, StoreError};
+use crate::support::receipt::Receipt;
 use crate::support::telemetry::tally::{self, LongWork, Task};
 
 /// A query. It finds all postings in the range, unless the other fields narrow it.
 #[derive(Clone, Debug)]
 pub struct IndexQuery {
-    /// The bucket.
     pub bucket: BucketName,
     /// The range of the index.
     pub range: IndexRange,
@@ -64,7 +62,6 @@ pub struct Postings {
     /// How many more postings are wanted.
     wanted: usize,
     ended: bool,
-    alive: Alive,
     work: LongWork,
 }
 
@@ -83,7 +80,7 @@ impl Engine {
         let wanted = query.results_max.unwrap_or(usize::MAX);
         let (engine, page_max) = (self.clone(), page_max.max(1));
         let work = tally::begin_long(Task::IndexQuery);
-        Ok(Postings { engine, query, deadline, page_max, wanted, ended: wanted == 0, alive: Alive::default(), work })
+        Ok(Postings { engine, query, deadline, page_max, wanted, ended: wanted == 0, work })
     }
 }
 
@@ -109,28 +106,24 @@ impl Postings {
     async fn read_page(&mut self, receipt: &mut Receipt) -> Result<Vec<Posting>, EngineError> {
         match self.deadline {
             Some(deadline) if Instant::now() >= deadline => Err(EngineError::Timeout),
-            Some(deadline) => Ok(read_before(deadline, self.read_matches(receipt)).await??),
-            None => Ok(self.read_matches(receipt).await?),
+            Some(deadline) => read_before(deadline, self.read_matches(receipt)).await?,
+            None => self.read_matches(receipt).await,
         }
     }
 
     /// Reads the next page of the range, and returns the postings that match and have not expired. It reads more than
     /// are wanted if few of them may be left.
-    async fn read_matches(&mut self, receipt: &mut Receipt) -> Result<Vec<Posting>, StoreError> {
+    async fn read_matches(&mut self, receipt: &mut Receipt) -> Result<Vec<Posting>, EngineError> {
         let (inner, IndexQuery { bucket, range, after, pattern, .. }) = (&self.engine.inner, &self.query);
         let expires = inner.expiry_in(bucket).is_on();
         let wanted = if expires { self.wanted.max(AGES_TOGETHER) } else { self.wanted };
         let limit = if pattern.is_some() { self.page_max } else { self.page_max.min(wanted) };
-        let (mut page, mut times) = match inner.store.abilities().ages.filter(|_| expires) {
-            Some(ages) => ages.dated_postings(bucket, range, after.as_ref(), limit, receipt).await?.into_iter().unzip(),
-            None => (inner.store.postings(bucket, range, after.as_ref(), limit, receipt).await?, Vec::new()),
-        };
-        let (ended, last) = (page.len() < limit, page.last().cloned());
+        let mut page = inner.store.postings(bucket, range, after.as_ref(), limit, receipt).await?;
+        let (ended, last) = (page.len() < limit, page.last().map(|(posting, _)| posting.clone()));
         if let Some(pattern) = pattern {
-            let dated = page.into_iter().zip(times.into_iter().chain(iter::repeat(None)));
-            (page, times) = dated.filter(|(posting, _)| matches(pattern, posting)).unzip();
+            page.retain(|(posting, _)| matches(pattern, posting));
         }
-        let page = inner.unexpired_postings(bucket, (page, times), &mut self.alive, receipt).await?;
+        let page = inner.unexpired_postings(bucket, page, receipt).await?;
         (self.ended, self.query.after) = (ended, last.or(self.query.after.take()));
         Ok(page)
     }
@@ -155,7 +148,7 @@ mod tests {
     use crate::domain::key::ObjectName;
     use crate::domain::object::PutCondition;
     use crate::engine::{EngineOptions, PutRequest, WriteOptions};
-    use crate::store::memory::MemoryStore;
+    use crate::tests::SlowStore;
 
     fn bucket() -> BucketName {
         BucketName::new(None, Bytes::from_static(b"b"))
@@ -164,7 +157,7 @@ mod tests {
     /// An engine with the objects 00 to 19. Each has its number in `n_int` and its last digit in `d_bin`.
     async fn engine() -> Engine {
         let options = EngineOptions::default();
-        let engine = Engine::start(Arc::new(MemoryStore::new(ActorId(1))), options).await.unwrap();
+        let engine = Engine::start(Arc::new(SlowStore::new(ActorId(1))), options).await.unwrap();
         for number in 0..20 {
             let pair = |index: &'static str, term: i32| (Bytes::from(index), Some(Bytes::from(term.to_string())));
             let put = PutRequest {

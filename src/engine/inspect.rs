@@ -72,7 +72,7 @@ pub struct Members {
 pub struct CausalState {
     /// The context that a client gets.
     pub context: CausalContext,
-    /// The same, as the client gets it.
+    /// The context as the client gets it.
     pub context_bytes: Bytes,
     /// The last update of each actor to the data type content. It is empty if there is none.
     pub data_type_clock: CausalContext,
@@ -114,9 +114,6 @@ impl PartPages {
 
 impl Engine {
     /// Whether the set at a path has a member.
-    ///
-    /// # Errors
-    /// When there is no set at the path, or the store fails.
     pub async fn is_member(
         &self,
         name: &ObjectName,
@@ -130,9 +127,6 @@ impl Engine {
     }
 
     /// Counts the members of the set at a path, or the fields of the map there. This reads all of them.
-    ///
-    /// # Errors
-    /// When there is neither a set nor a map at the path, or the store fails.
     pub async fn count(&self, name: &ObjectName, path: &Path, receipt: &mut Receipt) -> Result<u64, InspectError> {
         let (kind, _) = self.find(name, path, None, receipt).await?;
         let depth = path.fields().len();
@@ -245,9 +239,6 @@ impl Engine {
     }
 
     /// Opens the cells at and under a path, without those before `from`.
-    ///
-    /// # Errors
-    /// When the object or the field was removed after [`find`](Self::find), or the store fails.
     pub(super) async fn open_part(
         &self,
         name: &ObjectName,
@@ -270,9 +261,6 @@ impl Engine {
     }
 
     /// Skips to a later field of the map at `path`. See [`CellPages::skip_to`].
-    ///
-    /// # Errors
-    /// Those of [`open_part`](Self::open_part).
     pub(super) async fn skip_in_part(
         &self,
         name: &ObjectName,
@@ -301,9 +289,6 @@ impl Engine {
     }
 
     /// Returns the causal state of an object, whatever it holds.
-    ///
-    /// # Errors
-    /// When there is no such object, or the store fails.
     pub async fn causal_state(&self, name: &ObjectName, receipt: &mut Receipt) -> Result<CausalState, InspectError> {
         let props = self.inner.buckets.props(&name.bucket).ok_or(EngineError::NoSuchType)?;
         let ObjectState { values: Seen { cells, context }, layout, floors } =
@@ -353,7 +338,7 @@ impl Engine {
             }
         };
         let expiry = self.inner.expiry_in(&name.bucket);
-        if expiry.is_on() && !self.inner.is_alive(name, &expiry, receipt).await? {
+        if expiry.is_on() && self.inner.are_alive(&name.bucket, &[&name.key], &expiry, receipt).await? != [true] {
             return Err(InspectError::NotFound);
         }
         // Every update writes the presence of all fields on its path. So it is enough to look at the last field.
@@ -384,8 +369,9 @@ mod tests {
     use crate::domain::dot::{ActorId, Time};
     use crate::domain::key::BucketName;
     use crate::engine::EngineOptions;
-    use crate::store::Store;
-    use crate::store::memory::MemoryStore;
+
+    use crate::store::Objects;
+    use crate::tests::SlowStore;
 
     fn name() -> ObjectName {
         let bucket = BucketName::new(Some("maps".into()), "b".into());
@@ -398,7 +384,7 @@ mod tests {
 
     /// An engine with a map. Two actors have written to a set in it, as after a merge.
     async fn engine() -> Engine {
-        let store = Arc::new(MemoryStore::new(ActorId(1)));
+        let store = Arc::new(SlowStore::new(ActorId(1)));
         let options = EngineOptions { create_default_types: true, ..EngineOptions::default() };
         for (actor, members) in [(1, ["a", "b"]), (2, ["b", "c"])] {
             let dot = Dot { actor: ActorId(actor), time: Time(actor) };

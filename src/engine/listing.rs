@@ -6,10 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::{Instant, timeout_at};
 
-use super::expiry::ages::Alive;
 use super::{Engine, EngineError};
 use crate::domain::key::BucketName;
-use crate::support::receipt::{Receipt, StoreError};
+use crate::support::receipt::Receipt;
 use crate::support::telemetry::tally::{self, Event, LongWork, Task};
 
 /// The names of a listing that are still to come.
@@ -101,7 +100,7 @@ impl Listing {
     }
 
     /// Reads the next page of the store, and returns what has not expired of it.
-    async fn read_unexpired(&mut self, receipt: &mut Receipt) -> Result<Vec<Bytes>, StoreError> {
+    async fn read_unexpired(&mut self, receipt: &mut Receipt) -> Result<Vec<Bytes>, EngineError> {
         let (inner, last) = (&self.engine.inner, self.last.as_ref());
         let page = match &self.names {
             Names::Keys(bucket) => inner.store.keys(bucket, last, self.page_max, receipt).await?,
@@ -109,9 +108,7 @@ impl Listing {
         };
         let (ended, last) = (page.is_empty() || page.len() < self.page_max, page.last().cloned());
         let page = match &self.names {
-            Names::Keys(bucket) => {
-                inner.unexpired_results(bucket, (page, |key| key), &mut Alive::default(), receipt).await?
-            }
+            Names::Keys(bucket) => inner.unexpired_keys(bucket, page, receipt).await?,
             Names::Buckets(bucket_type) => inner.unexpired_buckets(bucket_type, page, receipt).await?,
         };
         (self.ended, self.last) = (ended, last.or(self.last.take()));

@@ -74,7 +74,7 @@ impl Loader {
     }
 
     pub(crate) fn has_transactions(&self) -> bool {
-        self.store.abilities().transactions.is_some()
+        self.store.mode().local().is_some()
     }
 
     /// Like [`append`](Self::append) for a transaction, or like [`merge`](Self::merge) if it `may_repeat`.
@@ -90,7 +90,8 @@ impl Loader {
             *delta = Delta::merging(self.clock.draw()?, cells, mem::take(&mut delta.floors));
         }
         let names: Vec<_> = deltas.iter().map(|(name, _)| name.clone()).collect();
-        self.store.abilities().transactions()?.commit_together(deltas, key, usize::MAX, &mut Receipt::default())?;
+        let local = self.store.mode().local().ok_or_else(|| StoreError::failed("the store has no transactions"))?;
+        local.commit_together(deltas, key, usize::MAX, &mut Receipt::default())?;
         names.iter().for_each(|name| self.note_write(name));
         Ok(())
     }
@@ -116,7 +117,7 @@ impl Loader {
             if values.data_type_clock().is_empty() {
                 return Ok((values, None));
             }
-            Ok((values, Some(self.store.open_object(name, Path::root(), None, demand(), receipt).await?.pages)))
+            Ok((values, Some(self.store.open_object(name, Path::root(), None, None, demand(), receipt).await?.pages)))
         };
         self.repeated(read).await
     }
@@ -146,7 +147,7 @@ impl Loader {
 
     /// Adds idempotency keys, after their writes.
     pub(crate) async fn load_used_keys(&self, keys: &[UsedKey]) -> Result<(), StoreError> {
-        self.repeated(|| async { self.store.abilities().used_keys()?.load(keys).await }).await
+        self.repeated(|| self.store.used_keys().load(keys)).await
     }
 
     /// Whether the object shows all of these cells, or later ones of their actors.
@@ -163,7 +164,7 @@ impl Loader {
         let bucket_type = value.as_ref().map(|value| decode_bucket_record(&name, value)).transpose();
         let bucket_type = bucket_type.map_err(|error| StoreError::failed(error.to_string()))?.flatten();
         if let Some((name, bucket_type)) = bucket_type.filter(|(_, bucket_type)| bucket_type.active) {
-            self.store.settle_type(&name, bucket_type.props.n_val).await?;
+            self.store.mode().settle_type(&name, bucket_type.props.n_val).await?;
         }
         self.store.put_record(name, value, None, &mut Receipt::default()).await.map(drop)
     }

@@ -20,7 +20,7 @@ impl Inner {
     ) -> Result<Option<(Allowance, usize)>, EngineError> {
         // A write must not wait for the memory of responses, which slow readers or its own batch may hold.
         let mut receipt = Receipt::default();
-        receipt.memory = Allowance::new(&self.budget.comparisons, demand.timeout);
+        receipt.memory = Allowance::new(&self.options.budget.comparisons, demand.timeout);
         let mut pages = self.open_whole(name, demand, &mut receipt).await?.pages;
         let (mut cells, mut size_bytes) = (0, 0);
         while let Some(page) = next_page(&mut *pages, &mut receipt.memory).await? {

@@ -4,6 +4,7 @@
 //! Must not know: messages, connections, any front end, any particular store.
 
 pub(crate) mod atomix;
+mod batch;
 pub(crate) mod buckets;
 mod changes;
 mod clock;
@@ -24,8 +25,6 @@ mod listing;
 mod load;
 mod map_edit;
 mod marks;
-#[cfg(test)]
-mod merge;
 mod name_pages;
 mod object_locks;
 mod objects;
@@ -46,10 +45,10 @@ mod scan;
 mod search_feed;
 mod start;
 mod stranded;
-mod transaction;
 mod trimmer;
 mod update;
 mod watch;
+mod write;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
@@ -73,14 +72,16 @@ use crate::domain::quorum::Level;
 use crate::domain::riak_clock::is_riak_clock;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::used_keys::{Attempt, KeyLimits};
-use crate::store::{Demand, Snapshot, Store, StoreFuture};
+use crate::store::{Control, Demand, LocalStore, Snapshot, Store, StoreFuture};
 use crate::support::budget::MemoryBudget;
 use crate::support::receipt::Receipt;
+use crate::support::telemetry::health::Outage;
 use crate::support::telemetry::measure::Measure;
 use crate::support::telemetry::metrics;
 use crate::support::telemetry::task::AbortOnDropHandle;
 use crate::support::telemetry::top::snapshot::DiskUsage;
 
+pub(crate) use self::batch::{Batch, BatchEntry, BatchError, BatchResult, BatchWrites};
 #[cfg(test)]
 pub(crate) use self::buckets::BucketType;
 pub(crate) use self::buckets::{Buckets, CreateError, TypeError};
@@ -113,12 +114,13 @@ pub(crate) use self::requests::{DeleteRequest, PutRequest};
 pub(crate) use self::requests::{Guarantees, UpdateGuarantees};
 pub(crate) use self::scan::Scanned;
 pub(crate) use self::search_feed::SearchFeed;
-pub(crate) use self::transaction::{Action, TRANSACTION_OBJECTS_MAX, TransactionWrites, WriteRequest};
 pub use self::update::Update;
 pub(crate) use self::update::{UpdateOutcome, UpdatedObject};
 pub(crate) use self::watch::state::State;
 pub(crate) use self::watch::watched::WatchError;
 pub(crate) use self::watch::{Watch, WatchOptions};
+pub(crate) use self::write::{Action, TransactionWrites, WriteRequest};
+pub(crate) use crate::store::local::TRANSACTION_OBJECTS_MAX;
 
 pub(crate) use crate::support::{receipt::StoreError, telemetry::measure::DurableCounts};
 
@@ -146,7 +148,6 @@ struct Inner {
     clock: Arc<HybridClock>,
     locks: ObjectLocks,
     large: LargeRequests,
-    budget: MemoryBudget,
     buckets: Buckets,
     options: EngineOptions,
     /// The number of expired objects that were removed.
@@ -164,9 +165,9 @@ impl Engine {
         self.inner.store.failure()
     }
 
-    /// The reason why the store cannot be used now. `None` if it can be used.
-    pub fn problem(&self) -> Option<String> {
-        self.inner.store.problem()
+    /// Why the store cannot be used now, if it cannot.
+    pub(crate) fn outage(&self) -> Option<Outage> {
+        self.inner.store.outage()
     }
 
     /// How many writes were made durable since the store was opened.
@@ -174,17 +175,19 @@ impl Engine {
         self.inner.store.durable_counts()
     }
 
-    /// See [`Store::pin_tables`].
+    /// See [`LocalStore::pin_tables`]. `None` with a shared store.
     pub(crate) async fn pin_tables(&self) -> Result<Option<Box<dyn Send>>, StoreError> {
-        self.inner.store.pin_tables().await
+        let Some(local) = self.inner.store.mode().local() else { return Ok(None) };
+        local.pin_tables().await.map(Some)
     }
 
-    /// Compacts the store: see [`Store::compact`].
+    /// See [`LocalStore::compact`]. `None` with a shared store.
     pub(crate) async fn compact(&self) -> Result<Option<(u64, u64)>, StoreError> {
-        self.inner.store.compact().await
+        let Some(local) = self.inner.store.mode().local() else { return Ok(None) };
+        local.compact().await.map(Some)
     }
 
-    /// All that the store has: see [`Store::snapshot`].
+    /// All that the store has: see [`Objects::snapshot`](crate::store::Objects::snapshot).
     pub(crate) async fn snapshot(&self) -> Result<Box<dyn Snapshot>, StoreError> {
         self.inner.store.snapshot().await
     }
@@ -204,10 +207,8 @@ impl Engine {
             Measure::new(&metrics::STORE_SYNCS, syncs),
             Measure::new(&metrics::TOMBSTONES_WAITING, self.reaper.as_ref().map_or(0, Reaper::waiting)),
             Measure::new(&metrics::OBJECTS_EXPIRED, self.inner.expired_count()),
+            Measure::new(&metrics::IDEMPOTENCY_KEYS, self.inner.store.used_keys().count()),
         ]);
-        measures.extend(
-            self.inner.store.abilities().used_keys.map(|keys| Measure::new(&metrics::IDEMPOTENCY_KEYS, keys.count())),
-        );
         measures
     }
 
@@ -225,14 +226,14 @@ impl Engine {
         self.inner.large.jobs_bytes.clone()
     }
 
-    /// The same for the results between their phases.
+    /// The memory that MapReduce jobs use for the results between their phases.
     pub(crate) fn results_bytes(&self) -> Arc<AtomicUsize> {
         self.inner.large.results_bytes.clone()
     }
 
     /// The memory for all that is large, which the front ends share with the engine.
     pub(crate) fn budget(&self) -> &MemoryBudget {
-        &self.inner.budget
+        &self.inner.options.budget
     }
 
     /// Counts bytes that a front end collects or builds for an answer, beside what the engine has read for it.
@@ -240,13 +241,13 @@ impl Engine {
     /// # Errors
     /// When the wait for their memory takes too long.
     pub(crate) async fn afford(&self, bytes: usize, receipt: &mut Receipt) -> Result<(), EngineError> {
-        receipt.memory.draw_on(&self.inner.budget.answers, self.inner.options.request_timeout_default);
+        receipt.memory.draw_on(&self.inner.options.budget.answers, self.inner.options.request_timeout_default);
         Ok(receipt.memory.take(bytes).await?)
     }
 
     /// Estimates the disk space of the largest buckets. `None` if the store cannot do that.
     pub(crate) fn estimate_bucket_sizes(&self) -> Option<StoreFuture<'static, DiskUsage>> {
-        self.inner.store.abilities().bucket_sizes.map(|sizes| sizes.estimate())
+        self.inner.store.mode().local().map(LocalStore::bucket_sizes)
     }
 
     /// Whether other servers write to the same store. Then a request must [catch up](Self::catch_up) first.
@@ -256,7 +257,7 @@ impl Engine {
 
     /// Refuses a client's request on a standby or a former primary, unless the operator allows stale reads.
     pub(crate) fn check_fresh(&self) -> Result<(), StoreError> {
-        self.inner.store.abilities().check_fresh()
+        self.inner.store.fence().check_fresh()
     }
 
     /// Takes in the changes of bucket types and properties that other servers have acknowledged.
@@ -271,7 +272,7 @@ impl Engine {
 }
 
 /// Makes the store sync at once when it is dropped.
-struct SyncOnDrop<'a>(&'a dyn Store);
+struct SyncOnDrop<'a>(&'a dyn Control);
 
 impl Drop for SyncOnDrop<'_> {
     fn drop(&mut self) {
@@ -300,7 +301,7 @@ impl Inner {
         self.update_once(name, selections, demand, None, receipt, resolve).await
     }
 
-    /// Does the same, and commits the idempotency key of an attempt with the delta.
+    /// Updates an object, and commits the idempotency key of an attempt with the delta.
     async fn update_once(
         &self,
         name: &ObjectName,
@@ -310,7 +311,7 @@ impl Inner {
         receipt: &mut Receipt,
         resolve: impl FnOnce(LiveCells) -> Result<Option<Delta>, EngineError> + Send,
     ) -> Result<bool, EngineError> {
-        let _entered = self.store.abilities().enter()?;
+        let _entered = self.store.fence().enter()?;
         let mut resolve = Some(resolve);
         let mut outcome = Ok(false);
         let mut resolve = |seen: LiveCells| match resolve.take()?(seen) {
@@ -349,10 +350,20 @@ impl Inner {
         key: Option<UsedKey>,
         rows_bytes_max: usize,
         receipt: &mut Receipt,
-    ) -> Result<(), StoreError> {
-        let abilities = self.store.abilities();
-        let _entered = abilities.enter()?;
-        abilities.transactions()?.commit_together(deltas, key, rows_bytes_max, receipt)
+    ) -> Result<(), EngineError> {
+        let _entered = self.store.fence().enter()?;
+        let names: Vec<_> = deltas.iter().map(|(name, _)| name.clone()).collect();
+        self.local()?.commit_together(deltas, key, rows_bytes_max, receipt)?;
+        for name in &names {
+            self.watched.note_write(name);
+            receipt.note_applied();
+        }
+        Ok(())
+    }
+
+    /// The store, for a transaction or an atomic read.
+    fn local(&self) -> Result<&dyn LocalStore, EngineError> {
+        self.store.mode().local().ok_or(EngineError::NoTransactions)
     }
 
     /// Makes a write wait for the disk if its bucket or its request says so. The caller keeps the result until it has
@@ -379,7 +390,7 @@ impl Inner {
         self.demand(Level::majority(props.n_val), None)
     }
 
-    /// The same for a bucket whose type may not exist.
+    /// The demand for a majority, in a bucket whose type may not exist.
     fn majority_in(&self, bucket: &BucketName) -> Demand {
         let n_val = self.buckets.props(bucket).map_or(self.options.n_val_default, |props| props.n_val);
         self.demand(Level::majority(n_val), None)
@@ -421,12 +432,13 @@ impl Inner {
         if context.entries().len() > self.options.context_actors_max {
             return Err(EngineError::TooManyActors(context.entries().len()));
         }
+        let mode = self.store.mode();
         // The data has moved to a store that would ignore the list.
-        if context.listed().is_some() && self.store.abilities().datacenters.is_none() {
+        if context.listed().is_some() && mode.datacenters().is_none() {
             return Err(StoreError::IncompleteContext.into());
         }
         self.clock.clamp(&mut context)?;
-        self.store.note_seen(name, &context);
+        mode.shared().inspect(|shared| shared.note_seen(name, &context));
         Ok(context)
     }
 

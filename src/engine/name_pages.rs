@@ -23,8 +23,6 @@ pub(crate) struct NamesRequest {
 }
 
 impl Engine {
-    /// # Errors
-    /// Those of a query.
     pub(crate) async fn key_page(
         &self,
         bucket: BucketName,
@@ -45,8 +43,6 @@ impl Engine {
         Ok(keys)
     }
 
-    /// # Errors
-    /// Those of a listing.
     pub(crate) async fn bucket_page(
         &self,
         bucket_type: Bytes,

@@ -3,11 +3,11 @@
 
 use std::collections::VecDeque;
 use std::hash::Hash;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use ahash::RandomState;
 use crossbeam_utils::CachePadded;
+use parking_lot::{Mutex, MutexGuard};
 use smallvec::SmallVec;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -133,8 +133,7 @@ impl ObjectLocks {
     }
 
     fn list(&self, object: u64) -> MutexGuard<'_, List> {
-        // The lock may be poisoned, but no thread panics in the middle of a change.
-        self.lists[object as usize % LISTS].lock().unwrap_or_else(PoisonError::into_inner)
+        self.lists[object as usize % LISTS].lock()
     }
 }
 
@@ -174,7 +173,7 @@ mod tests {
     }
 
     fn held(locks: &ObjectLocks) -> usize {
-        locks.lists.iter().map(|list| list.lock().unwrap().len()).sum()
+        locks.lists.iter().map(|list| list.lock().len()).sum()
     }
 
     /// Before, a put could wait for as long as an update of 200,000 members of another object took.

@@ -60,7 +60,6 @@ impl Deref for ExpiringView {
 pub struct TypedContent {
     /// Its last update. If several actors have written, the actor is a hash of all their last updates.
     pub dot: Dot,
-    /// The data type.
     pub data_type: DataType,
 }
 
@@ -97,9 +96,6 @@ impl ObjectView {
 impl Engine {
     /// Does the same as [`get`](Self::get) for the conditions of a write, which must not wait for the memory of answers.
     /// Of each plain value, the view has only the media type, the encodings and the time.
-    ///
-    /// # Errors
-    /// The same.
     pub(crate) async fn get_versions(
         &self,
         name: &ObjectName,
@@ -107,7 +103,7 @@ impl Engine {
         receipt: &mut Receipt,
     ) -> Result<ObjectView, EngineError> {
         let patience = options.timeout.unwrap_or(self.inner.options.request_timeout_default);
-        receipt.memory = Allowance::new(&self.inner.budget.comparisons, patience);
+        receipt.memory = Allowance::new(&self.inner.options.budget.comparisons, patience);
         let mut view = self.get(name, options, None, receipt).await;
         for (_, content) in view.iter_mut().flat_map(|view| &mut view.siblings) {
             // A slice would keep the whole row in memory.
@@ -244,19 +240,25 @@ impl Engine {
             .map(|dot| if may_lack_updates { Dot { actor: ActorId(!dot.actor.0), ..dot } } else { dot })
             .map(|dot| TypedContent { dot, data_type: props.data_type_in(&name.bucket).unwrap_or(DataType::Counter) });
         let mut shown = object::shown(cells, props);
-        if props.is_consistent() || (typed.is_some() && !self.inner.store.has_eager_tombstones()) {
-            // A consistent bucket shows no tombstones. With other stores, the last update would have replaced them.
+        if props.is_consistent() || (typed.is_some() && self.is_shared()) {
+            // A consistent bucket shows no tombstones. With a local store, the last update would have replaced them.
             shown.retain(|(_, content)| !content.deleted);
         }
         let siblings = shown.into_iter().map(|(dot, content)| (dot, content.clone())).collect();
         ObjectView { siblings, typed, context }
     }
 
+    /// Reads an object after a write, and [notices its tombstones](Self::notice_tombstones).
+    pub(super) async fn find_tombstones(&self, name: &ObjectName, receipt: &mut Receipt) -> Result<(), EngineError> {
+        let state = self.inner.store.inspect(name, self.inner.majority_in(&name.bucket), receipt).await?;
+        self.notice_tombstones(name, &state.values.cells);
+        Ok(())
+    }
+
     /// Has tombstones removed later, if an object holds nothing else that matters.
     pub(super) fn notice_tombstones(&self, name: &ObjectName, seen: &LiveCells) {
         let Some(reaper) = &self.reaper else { return };
-        if object::is_tombstone(seen) || (!self.inner.store.has_eager_tombstones() && object::has_idle_tombstones(seen))
-        {
+        if object::is_tombstone(seen) || (self.is_shared() && object::has_idle_tombstones(seen)) {
             reaper.notice(name, object::context_of(seen));
         }
     }
@@ -272,9 +274,6 @@ fn last_update(clock: &CausalContext) -> Option<Dot> {
 }
 
 /// Makes a key that nobody has: 160 random bits in base 62 (`riak-behaviour.md#put`).
-///
-/// # Errors
-/// When the system gives no random numbers.
 pub(crate) fn generate_key() -> Result<String, EngineError> {
     let mut number = [0; 20];
     getrandom::fill(&mut number).map_err(EngineError::Random)?;
@@ -308,7 +307,7 @@ mod tests {
     use crate::domain::quorum::QuorumError;
     use crate::engine::EngineOptions;
     use crate::engine::{DeleteRequest, PutRequest, WriteOptions};
-    use crate::store::memory::MemoryStore;
+    use crate::tests::SlowStore;
 
     #[test]
     fn generated_keys_are_short_texts_that_differ() {
@@ -330,7 +329,7 @@ mod tests {
 
     async fn engine() -> Engine {
         let options = EngineOptions { context_actors_max: 100, ..EngineOptions::default() };
-        let engine = Engine::start(Arc::new(MemoryStore::new(ActorId(1))), options).await.unwrap();
+        let engine = Engine::start(Arc::new(SlowStore::new(ActorId(1))), options).await.unwrap();
         for (name, property) in [("plain", Property::AllowMult(true)), ("once", Property::WriteOnce(true))] {
             let change = PropsChange { properties: vec![property] };
             engine.buckets().create_type(name.into(), change).await.unwrap();

@@ -58,7 +58,7 @@ impl Engine {
         self.look_whole(name, sink, receipt).await
     }
 
-    /// Does the same for one of many objects of a request. `None` if it is so large that it needs memory from the budget.
+    /// Reads one of many objects of a request. `None` if it is so large that it needs memory from the budget.
     pub(crate) async fn get_small(
         &self,
         name: &ObjectName,
@@ -74,7 +74,7 @@ impl Engine {
 
     /// How many of the `wanted` [small reads](Self::get_small) a request may make at once: all if it gets their memory now, or else one.
     pub(crate) fn small_reads(&self, wanted: usize, receipt: &mut Receipt) -> usize {
-        receipt.memory.draw_on(&self.inner.budget.answers, self.inner.options.request_timeout_default);
+        receipt.memory.draw_on(&self.inner.options.budget.answers, self.inner.options.request_timeout_default);
         if receipt.memory.try_make_room(wanted * SMALL_BYTES_MAX) { wanted } else { 1 }
     }
 
@@ -85,7 +85,7 @@ impl Engine {
         Ok(ExpiringView { view: self.view_of(name, &props, &state.values.cells, state.values.context), expires_at })
     }
 
-    /// Does the same, but does not count as a request.
+    /// Reads a whole object, without counting a request.
     pub(super) async fn look_whole(
         &self,
         name: &ObjectName,
@@ -112,7 +112,7 @@ impl Engine {
     ) -> Result<ExpiringView, EngineError> {
         let (object, expiry) = *updated.0;
         let props = self.plain_props(&name.bucket)?;
-        receipt.memory.draw_on(&self.inner.budget.answers, self.inner.options.request_timeout_default);
+        receipt.memory.draw_on(&self.inner.options.budget.answers, self.inner.options.request_timeout_default);
         self.read_opened(name, (&props, &expiry), object, sink, receipt).await
     }
 
@@ -140,9 +140,6 @@ impl Engine {
     }
 
     /// Sends the value at a path to the sink.
-    ///
-    /// # Errors
-    /// Those of [`value_at`](Self::value_at).
     pub(crate) async fn part_value(
         &self,
         name: &ObjectName,
@@ -155,9 +152,6 @@ impl Engine {
     }
 
     /// Looks for a member of the set at a path. `None` if the set lacks it.
-    ///
-    /// # Errors
-    /// Those of [`is_member`](Self::is_member).
     pub(crate) async fn part_member(
         &self,
         name: &ObjectName,
@@ -182,9 +176,6 @@ impl Engine {
     }
 
     /// Reads a page of the set at a path.
-    ///
-    /// # Errors
-    /// Those of [`members`](Self::members).
     pub(crate) async fn part_members(
         &self,
         name: &ObjectName,
@@ -203,9 +194,6 @@ impl Engine {
     }
 
     /// Reads a page of the map at a path. The cost does not grow with the sets and maps in it.
-    ///
-    /// # Errors
-    /// When there is no map at the path, or the store fails.
     pub(crate) async fn part_fields(
         &self,
         name: &ObjectName,

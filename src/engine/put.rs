@@ -1,7 +1,6 @@
 //! Stores a plain value.
 
 use std::mem;
-use std::sync::LazyLock;
 
 use bytes::Bytes;
 
@@ -27,7 +26,7 @@ use crate::domain::selection::LiveCells;
 use crate::domain::{deadline, index, object_size};
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::operation::Operation;
-use crate::support::telemetry::rate_limit::RateLimit;
+use crate::support::telemetry::rate_limit;
 use crate::support::telemetry::tally::{self, Event};
 
 /// The result of a valid put or delete. A retry with a used idempotency key counts as applied.
@@ -148,9 +147,8 @@ impl Engine {
         tally::note_object(true, siblings, size_bytes);
         let warnings = self.inner.options.object_warnings;
         if siblings > warnings.siblings_max || size_bytes > warnings.object_size_bytes_max {
-            static LIMIT: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);
             tally::note(Event::LargeObject, 1);
-            let Some(suppressed) = LIMIT.admit_subject(name) else { return };
+            let Some(suppressed) = rate_limit::admit(name) else { return };
             let key = String::from_utf8_lossy(&name.key);
             let bucket = String::from_utf8_lossy(&name.bucket.bucket);
             tracing::warn!(

@@ -16,7 +16,7 @@ use crate::domain::key::ObjectName;
 use crate::domain::object;
 use crate::domain::props::BucketProps;
 use crate::domain::selection::{LiveCells, Selection};
-use crate::store::{Demand, StoreFuture};
+use crate::store::{Demand, Recovery, StoreFuture};
 use crate::support::receipt::{Receipt, StoreError};
 use crate::support::telemetry::task::{self, AbortOnDropHandle};
 
@@ -34,7 +34,7 @@ pub(super) struct Race<'a> {
 
 impl Drop for Race<'_> {
     fn drop(&mut self) {
-        if let (Some(later), Some(recovery)) = (self.later, self.inner.store.abilities().recovery) {
+        if let (Some(later), Some(recovery)) = (self.later, self.inner.recovery()) {
             recovery.note_postponed();
             later.notice(self.name, CausalContext::new());
         }
@@ -77,7 +77,11 @@ impl Inner {
 
     /// The source of [`Engine::is_shared`], which is cheaper.
     pub(super) fn is_shared(&self) -> bool {
-        self.store.abilities().recovery.is_some()
+        self.store.mode().shared().is_some()
+    }
+
+    fn recovery(&self) -> Option<&dyn Recovery> {
+        Some(self.store.mode().shared()?.recovery())
     }
 
     /// Starts the task for the objects that are read later. `None` if no other server writes to the store.
@@ -91,7 +95,7 @@ impl Inner {
     }
 
     async fn resolve_late_race(self: Arc<Self>, name: ObjectName) -> Result<(), EngineError> {
-        if let (Err(error), Some(recovery)) = (self.resolve_race(&name).await, self.store.abilities().recovery) {
+        if let (Err(error), Some(recovery)) = (self.resolve_race(&name).await, self.recovery()) {
             tracing::debug!(%error, "a concurrent write replaced a value, and the old value's index entries cannot be \
                 removed; the next sweep will retry");
             recovery.note_abandoned();
@@ -108,9 +112,9 @@ impl Inner {
 
     /// Starts the task that cleans up after crashed servers, if the store needs one.
     pub(super) async fn start_recovery(self: &Arc<Self>) -> Result<Option<AbortOnDropHandle<()>>, StoreError> {
-        let Some(recovery) = self.store.abilities().recovery else { return Ok(None) };
+        let Some(recovery) = self.recovery() else { return Ok(None) };
         recovery.announce().await?;
-        let (inner, store) = (self.clone(), self.store.clone());
+        let (inner, recovering) = (self.clone(), self.clone());
         let resolve = move |name: ObjectName| -> StoreFuture<'static, ()> {
             let inner = inner.clone();
             Box::pin(async move {
@@ -121,7 +125,7 @@ impl Inner {
             })
         };
         let recovering = async move {
-            if let Some(recovery) = store.abilities().recovery {
+            if let Some(recovery) = recovering.recovery() {
                 recovery.run(&resolve).await;
             }
         };

@@ -9,14 +9,14 @@ use crate::domain::datatype::value::ValueSink;
 use crate::domain::key::ObjectName;
 use crate::domain::object_size::content_bytes;
 use crate::domain::selection::LiveCells;
-use crate::store::{OpenObject, transactions};
+use crate::store::{OpenObject, local};
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::operation::Operation;
 use crate::support::telemetry::tally;
 
 pub(crate) struct ReadView<'a> {
     engine: &'a Engine,
-    stored: Box<dyn transactions::ReadView + 'a>,
+    stored: Box<dyn local::ReadView + 'a>,
     /// The time by which objects have expired.
     now: Duration,
 }
@@ -32,7 +32,7 @@ impl Engine {
         receipt: &mut Receipt,
     ) -> Result<ReadView<'_>, EngineError> {
         let inner = &self.inner;
-        inner.store.abilities().transactions()?;
+        inner.local()?;
         // A write that has found an object alive must end before a reader finds that object expired.
         let expiring = names.iter().filter(|name| inner.expiry_in(&name.bucket).is_on());
         let _locks = inner.locks.lock_all(expiring, inner.options.request_timeout_default).await?;
@@ -43,7 +43,7 @@ impl Engine {
 impl<'a> ReadView<'a> {
     /// The caller has locked the objects that can expire.
     pub(super) fn at(engine: &'a Engine, now: Duration, receipt: &mut Receipt) -> Result<Self, EngineError> {
-        Ok(Self { engine, stored: engine.inner.store.abilities().transactions()?.read_view(receipt)?, now })
+        Ok(Self { engine, stored: engine.inner.local()?.read_view(receipt)?, now })
     }
 
     /// Like [`Engine::get_whole`]. If the plain values exceed `values_bytes_max`, the result may have only their sizes.
@@ -73,7 +73,7 @@ impl<'a> ReadView<'a> {
                 return Ok(view);
             }
         }
-        receipt.memory.draw_on(&engine.inner.budget.answers, engine.inner.options.request_timeout_default);
+        receipt.memory.draw_on(&engine.inner.options.budget.answers, engine.inner.options.request_timeout_default);
         let OpenObject { values, pages } = stored.open(name, expiry.register(), receipt).await?;
         let view = view_of(&values, pages.seen());
         if let Some(typed) = view.typed {

@@ -24,7 +24,7 @@ impl Inner {
         demand: Demand,
         receipt: &mut Receipt,
     ) -> Result<Seen, StoreError> {
-        receipt.memory.draw_on(&self.budget.answers, demand.timeout);
+        receipt.memory.draw_on(&self.options.budget.answers, demand.timeout);
         self.store.read(name, &expiry.selections(), demand, receipt).await
     }
 
@@ -36,8 +36,8 @@ impl Inner {
         demand: Demand,
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, OpenObject> {
-        receipt.memory.draw_on(&self.budget.answers, demand.timeout);
-        self.store.open_object(name, path, from, demand, receipt)
+        receipt.memory.draw_on(&self.options.budget.answers, demand.timeout);
+        self.store.open_object(name, path, from, None, demand, receipt)
     }
 
     /// Opens a whole object.
@@ -59,20 +59,13 @@ impl Inner {
         demand: Demand,
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, OpenObject> {
-        let Some(register) = expiry.register() else { return self.open_whole(name, demand, receipt) };
-        receipt.memory.draw_on(&self.budget.answers, demand.timeout);
-        match self.store.abilities().deadlines {
-            Some(deadlines) => deadlines.open_with(name, register, demand, receipt),
-            None => Box::pin(async move {
-                let values = self.read_values(name, expiry, demand, receipt).await?.cells;
-                Ok(OpenObject { values, ..self.open_whole(name, demand, receipt).await? })
-            }),
-        }
+        receipt.memory.draw_on(&self.options.budget.answers, demand.timeout);
+        self.store.open_object(name, Path::root(), None, expiry.register(), demand, receipt)
     }
 
     /// Makes the next reads fail rather than wait for memory, as those must that hold the lock of an object.
     pub(super) fn hurry(&self, receipt: &mut Receipt) {
-        receipt.memory.draw_on(&self.budget.answers, Duration::ZERO);
+        receipt.memory.draw_on(&self.options.budget.answers, Duration::ZERO);
         receipt.memory.patience = Duration::ZERO;
     }
 }

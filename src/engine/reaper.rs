@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::iter;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::OptionFuture;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -128,7 +128,7 @@ impl Waiting {
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
         // After a panic an object may be missing here, or be counted for ever. Neither does harm.
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 
     /// Adds an object, unless it waits already with the same tombstones. With others it waits anew. Returns whether it
@@ -226,26 +226,28 @@ where
     async fn of_store(&self, wake: &mpsc::WeakSender<()>) {
         loop {
             // A primary that becomes a standby receives tombstones without queueing them.
-            let abilities = self.removers.store.abilities();
-            abilities.unfenced().await;
-            let fenced = OptionFuture::from(abilities.fence.map(|fence| fence.next_change()));
+            let fence = self.removers.store.fence();
+            fence.opened().await;
+            let fenced = fence.next_change();
             match self.search(wake).await {
                 Ok(()) | Err(StoreError::Closed) => {}
                 Err(error) => tracing::warn!(%error, "the tombstone scan failed"),
             }
             tokio::select! {
                 () = self.waiting.missed.notified() => {}
-                Some(()) = fenced => {}
+                () = fenced => {}
             }
             sleep(self.waiting.delay.max(SEARCH_PAUSE_MIN)).await;
         }
     }
 
     async fn search(&self, wake: &mpsc::WeakSender<()>) -> Result<(), StoreError> {
-        let Some(mut pacer) = self.removers.begin().await else { return Ok(()) };
         let (store, mut after) = (&self.removers.store, None);
+        // A search of a shared store would cost too much.
+        let Some(local) = store.mode().local() else { return Ok(()) };
+        let Some(mut pacer) = self.removers.begin().await else { return Ok(()) };
         while store.failure().is_none_or(|failure| failure.is_disk_full()) {
-            let (found, next) = store.tombstones(after).await?;
+            let (found, next) = local.tombstones(after).await?;
             self.removers.rest(&mut pacer, 0, 0).await;
             let mut due = Vec::new();
             for (name, context) in found {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crossbeam_utils::CachePadded;
 use tokio::time::sleep;
 
-use crate::store::Store;
+use crate::store::Control;
 use crate::store::pacing::RemovalPacer;
 use crate::store::write_budget::WriteBudget;
 
@@ -16,12 +16,12 @@ const FULL_DISK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// What these tasks give way to.
 pub(super) struct Removers {
-    pub(super) store: Arc<dyn Store>,
+    pub(super) store: Arc<dyn Control>,
     client_writes: CachePadded<AtomicU64>,
 }
 
 impl Removers {
-    pub(super) fn new(store: Arc<dyn Store>) -> Self {
+    pub(super) fn new(store: Arc<dyn Control>) -> Self {
         Self { store, client_writes: CachePadded::default() }
     }
 
@@ -35,7 +35,7 @@ impl Removers {
 
     /// Begins a job, once the disk has room and no fence is in the way. `None` if the store has failed for good.
     pub(super) async fn begin(&self) -> Option<RemovalPacer> {
-        self.store.abilities().unfenced().await;
+        self.store.fence().opened().await;
         self.begin_despite_fence().await
     }
 
@@ -46,7 +46,7 @@ impl Removers {
     /// Ends a piece of a job, and waits until the next one may begin.
     pub(super) async fn rest(&self, pacer: &mut RemovalPacer, removed: usize, kept: usize) {
         self.rest_despite_fence(pacer, removed, kept).await;
-        self.store.abilities().unfenced().await;
+        self.store.fence().opened().await;
     }
 
     pub(super) async fn rest_despite_fence(&self, pacer: &mut RemovalPacer, removed: usize, kept: usize) {

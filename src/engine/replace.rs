@@ -11,7 +11,7 @@ use crate::domain::cell::Payload;
 use crate::domain::content::Content;
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::Operation;
-use crate::domain::datatype::update::{self, Request};
+use crate::domain::datatype::update::{self, UpdateInput};
 use crate::domain::delta::Delta;
 use crate::domain::dot::{ActorId, Dot, Time};
 use crate::domain::expiry::{self, Version};
@@ -215,7 +215,7 @@ impl Engine {
             }
         };
         let assigned = dated.time.max(seen.after_assignments());
-        let request = Request { dot: dated, assigned, context: None, hll_precision: props.hll_precision() };
+        let request = UpdateInput { dot: dated, assigned, context: None, hll_precision: props.hll_precision() };
         let (floors, seen) =
             if is_first { (expiry::floors_over(&seen), LiveCells::default()) } else { (Vec::new(), seen) };
         let mut delta = Delta { dot, floors, ..update::resolve(operation, request, seen, false)? };

@@ -45,9 +45,6 @@ pub struct WriteOptions {
 
 impl ReadOptions {
     /// Checks the quorums of a read.
-    ///
-    /// # Errors
-    /// When one of them cannot be met.
     pub(super) fn check(&self, props: &BucketProps) -> Result<(), QuorumError> {
         let n_val = quorum::effective_n_val(props.n_val, self.n_val)?;
         quorum::check(n_val, self.r, Quorum(props.r))?;
@@ -90,9 +87,6 @@ impl ReadOptions {
 
 impl WriteOptions {
     /// Checks the quorums of a write, before anything is written.
-    ///
-    /// # Errors
-    /// When one of them cannot be met.
     pub(super) fn check(&self, props: &BucketProps) -> Result<(), QuorumError> {
         let n_val = quorum::effective_n_val(props.n_val, self.n_val)?;
         quorum::check(n_val, self.w, Quorum(props.w))?;
@@ -133,7 +127,7 @@ impl Inner {
         let is_all = |&(requested, bucket): &(Option<Quorum>, Quorum)| {
             requested.filter(|quorum| *quorum != Quorum::DEFAULT).unwrap_or(bucket) == Quorum::ALL
         };
-        let is_ambiguous = n_val < 3 && quorums.iter().any(is_all) && self.store.abilities().datacenters.is_some();
+        let is_ambiguous = n_val < 3 && quorums.iter().any(is_all) && self.store.mode().datacenters().is_some();
         Level::meeting(if is_ambiguous { 3 } else { n_val }, quorums)
     }
 }

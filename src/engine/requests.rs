@@ -72,7 +72,6 @@ pub(crate) struct PutRequest {
     pub indexes: Vec<(Bytes, Option<Bytes>)>,
     /// The context's bytes, if the client sent any.
     pub context: Option<Bytes>,
-    /// The conditions.
     pub condition: PutCondition,
     /// Quorums and timeout.
     pub options: WriteOptions,

@@ -55,9 +55,6 @@ pub(crate) struct Scanned {
 
 impl Engine {
     /// Begins to read a snapshot of the store, or a bucket key by key.
-    ///
-    /// # Errors
-    /// [`EngineError::NoSuchType`], or when the store fails.
     pub(crate) async fn scan(&self, bucket: Option<BucketName>) -> Result<Scan, EngineError> {
         let source = match bucket {
             None => {
@@ -78,12 +75,9 @@ impl Engine {
 
 impl Scan {
     /// The next object; `None` at the end.
-    ///
-    /// # Errors
-    /// When it cannot be read.
     pub(crate) async fn next(&mut self) -> Result<Option<Scanned>, EngineError> {
         loop {
-            let mut memory = Allowance::new(&self.engine.inner.budget.answers, Duration::MAX);
+            let mut memory = Allowance::new(&self.engine.inner.options.budget.answers, Duration::MAX);
             let Some((name, OpenObject { values, pages }, props)) = self.next_stored(&mut memory).await? else {
                 return Ok(None);
             };
@@ -114,7 +108,7 @@ impl Scan {
                 // Over Cassandra, the type may be newer than the snapshot.
                 let props_of = |bucket: &BucketName| props.props(bucket).or_else(|| inner.buckets.props(bucket));
                 let register_of = |bucket: &BucketName| inner.expiry(&*props_of(bucket)?).register().cloned();
-                let Some((name, object)) = objects.next_with_deadline(memory, &register_of).await? else {
+                let Some((name, object)) = objects.next(memory, &register_of).await? else {
                     return Ok(None);
                 };
                 let props = props_of(&name.bucket);

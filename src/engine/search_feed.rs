@@ -36,14 +36,13 @@ pub(crate) struct Written {
 }
 
 impl Engine {
-    /// `None` if the store keeps no feeds.
-    pub(crate) fn search_feed(&self) -> Option<SearchFeed<'_>> {
-        Some(SearchFeed { engine: self, log: self.inner.store.abilities().change_log? })
+    pub(crate) fn search_feed(&self) -> SearchFeed<'_> {
+        SearchFeed { engine: self, log: self.inner.store.change_log() }
     }
 
     /// Whether the store can do without so many bytes of the disk of the data directory.
     pub(crate) fn can_spare_disk(&self, bytes: u64) -> bool {
-        self.inner.store.abilities().disk.is_none_or(|disk| disk.can_spare(bytes))
+        self.inner.store.mode().local().is_none_or(|local| local.can_spare(bytes))
     }
 }
 
@@ -60,9 +59,6 @@ impl SearchFeed<'_> {
 
     /// Returns a position that covers every write to an index that any server acknowledged before this call. Waits
     /// until the feed can be read up to that position.
-    ///
-    /// # Errors
-    /// When another datacenter is unreachable or far ahead of this one, or the feed cannot be read.
     pub(crate) async fn acknowledged_position(self, index: IndexId) -> Result<Position, String> {
         let catalog = self.engine.buckets().catalog();
         if let Some(datacenters) = self.engine.datacenters()

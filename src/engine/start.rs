@@ -16,9 +16,6 @@ use crate::store::Store;
 impl Engine {
     /// Starts an engine on a store. Must be called inside a tokio runtime, since tombstones and expired objects are
     /// removed in the background.
-    ///
-    /// # Errors
-    /// When the store's records cannot be read, or the first bucket types cannot be written.
     pub async fn start(store: Arc<dyn Store>, options: EngineOptions) -> Result<Self, EngineError> {
         let clock = Arc::new(HybridClock::with_wall(store.clone(), options.expiry.wall_clock.clone())?);
         let default_props = options.default_props()?;
@@ -33,7 +30,6 @@ impl Engine {
             clock,
             locks: ObjectLocks::new(),
             large: LargeRequests::new(),
-            budget: options.budget.clone(),
             buckets,
             options,
             objects_expired: AtomicU64::new(0),

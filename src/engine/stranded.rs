@@ -15,7 +15,7 @@ use crate::domain::dot::Time;
 use crate::domain::idempotency::UsedKey;
 use crate::domain::key::{BucketName, LEDGER_TYPE, ObjectName};
 use crate::domain::selection::{LiveCells, Selection};
-use crate::domain::stranded::{KeyUse, Outcome, StrandedWrite, Unmergeable};
+use crate::domain::stranded::{KeyUse, MergeOutcome, StrandedWrite, Unmergeable};
 use crate::store::used_keys::{Attempt, KeyLimits, KeyedWrite, Reserved};
 use crate::support::fault;
 use crate::support::receipt::{Receipt, StoreError};
@@ -55,7 +55,7 @@ impl Engine {
         logged: KeyUse,
         is_dry_run: bool,
         receipt: &mut Receipt,
-    ) -> Result<Outcome, EngineError> {
+    ) -> Result<MergeOutcome, EngineError> {
         let recorded = Topic::recorded_object(name);
         let bucket_type = &recorded.as_ref().unwrap_or(name).bucket.bucket_type;
         let progress = Topic::MergedUntil { history: write.history, bucket_type };
@@ -78,7 +78,7 @@ impl Engine {
         };
         if !is_dry_run {
             let reason = match outcome {
-                Outcome::Skipped(reason) if reason.is_reported() || write.may_reset_counters() => Some(reason),
+                MergeOutcome::Skipped(reason) if reason.is_reported() || write.may_reset_counters() => Some(reason),
                 _ => None,
             };
             if reason != earlier.reason {
@@ -111,24 +111,27 @@ impl Engine {
         logged: KeyUse,
         is_dry_run: bool,
         receipt: &mut Receipt,
-    ) -> Result<Vec<Outcome>, EngineError> {
+    ) -> Result<Vec<MergeOutcome>, EngineError> {
         let inner = &self.inner;
-        let skip_rest = |outcomes: Vec<Outcome>| {
-            let is_skipped = |outcome: &Outcome| matches!(outcome, Outcome::Skipped(_));
-            let rest = outcomes.iter().any(is_skipped).then_some(Outcome::Skipped(Unmergeable::RestOfTransaction));
+        let skip_rest = |outcomes: Vec<MergeOutcome>| {
+            let is_skipped = |outcome: &MergeOutcome| matches!(outcome, MergeOutcome::Skipped(_));
+            let rest = outcomes.iter().any(is_skipped).then_some(MergeOutcome::Skipped(Unmergeable::RestOfTransaction));
             outcomes.into_iter().map(|it| rest.filter(|_| !is_skipped(&it)).unwrap_or(it)).collect::<Vec<_>>()
         };
         for (name, write) in writes {
             if let Some(outcome) = self.earlier_merge(&name.bucket.bucket_type, write).await?.final_outcome() {
-                let rest = Outcome::Skipped(Unmergeable::RestOfTransaction);
-                return Ok(vec![if outcome == Outcome::Present { outcome } else { rest }; writes.len()]);
+                let rest = MergeOutcome::Skipped(Unmergeable::RestOfTransaction);
+                return Ok(vec![if outcome == MergeOutcome::Present { outcome } else { rest }; writes.len()]);
             }
         }
-        let excluded = writes.iter().map(|(_, write)| write.exclusion.map_or(Outcome::Merged, Outcome::Skipped));
+        let excluded =
+            writes.iter().map(|(_, write)| write.exclusion.map_or(MergeOutcome::Merged, MergeOutcome::Skipped));
         let excluded = skip_rest(excluded.collect());
         let merges: Vec<_> =
             writes.iter().map(|(name, write)| WriteMerge { engine: self, name, write, logged, is_dry_run }).collect();
-        let Some(first) = merges.first().filter(|_| excluded.contains(&Outcome::Merged)) else { return Ok(excluded) };
+        let Some(first) = merges.first().filter(|_| excluded.contains(&MergeOutcome::Merged)) else {
+            return Ok(excluded);
+        };
 
         let (key_use, reservation) = first.reserve(receipt).await?;
         let names: Vec<_> = writes.iter().map(|(name, _)| name).collect();
@@ -149,17 +152,15 @@ impl Engine {
                 .await?;
         }
         let outcomes = skip_rest(outcomes);
-        if outcomes.contains(&Outcome::Merged) && self.check_transactions().is_err() {
-            return Ok(vec![Outcome::Skipped(Unmergeable::NoTransactions); writes.len()]);
+        if outcomes.contains(&MergeOutcome::Merged) && self.check_transactions().is_err() {
+            return Ok(vec![MergeOutcome::Skipped(Unmergeable::NoTransactions); writes.len()]);
         }
-        let is_skipped = matches!(outcomes[..], [Outcome::Skipped(_), ..]);
+        let is_skipped = matches!(outcomes[..], [MergeOutcome::Skipped(_), ..]);
         if !is_dry_run && !is_skipped && self.check_transactions().is_ok() {
             let key = reservation.as_ref().map(|_| UsedKey { time: inner.clock.now(), ..first.write.key });
             inner.commit_together(deltas, key, usize::MAX, receipt)?;
             for name in names {
-                inner.watched.note_write(name);
-                let state = inner.store.inspect(name, inner.majority_in(&name.bucket), receipt).await?;
-                self.notice_tombstones(name, &state.values.cells);
+                self.find_tombstones(name, receipt).await?;
             }
         }
         Ok(outcomes)
@@ -175,8 +176,7 @@ impl Engine {
     ) -> Result<(), EngineError> {
         let progress = Topic::MergedUntil { history, bucket_type: &Bytes::from_static(LEDGER_TYPE) };
         if position > self.merged_until(progress).await? {
-            let abilities = self.inner.store.abilities();
-            let _entered = abilities.enter()?;
+            let _entered = self.inner.store.fence().enter()?;
             let name = &progress.name();
             let demand = self.inner.ledger_demand();
             for key in keys.iter().filter(|key| self.is_key_kept(key)) {
@@ -185,7 +185,7 @@ impl Engine {
                 let keyed = KeyedWrite { name, id: key.id, fingerprint: key.fingerprint };
                 let limits = KeyLimits { keys_max: usize::MAX, ..self.inner.options.key_limits };
                 if let Reserved::Free(mut attempt) =
-                    abilities.used_keys()?.reserve(keyed, limits, demand, receipt).await?
+                    self.inner.store.used_keys().reserve(keyed, limits, demand, receipt).await?
                 {
                     attempt.commit_alone(None, receipt).await?;
                 }
@@ -222,9 +222,9 @@ struct EarlierMerge {
 }
 
 impl EarlierMerge {
-    fn final_outcome(&self) -> Option<Outcome> {
+    fn final_outcome(&self) -> Option<MergeOutcome> {
         let is_final = self.has_passed && self.reason != Some(Unmergeable::Postponed);
-        is_final.then(|| self.reason.map_or(Outcome::Present, Outcome::Skipped))
+        is_final.then(|| self.reason.map_or(MergeOutcome::Present, MergeOutcome::Skipped))
     }
 }
 
@@ -241,10 +241,10 @@ struct WriteMerge<'a> {
 type Reservation<'a> = (Box<dyn Attempt + 'a>, ObjectLock<'a>);
 
 impl<'a> WriteMerge<'a> {
-    async fn run(&self, receipt: &mut Receipt) -> Result<Outcome, EngineError> {
+    async fn run(&self, receipt: &mut Receipt) -> Result<MergeOutcome, EngineError> {
         match self.write.exclusion {
             // A later merge applies its increments, so they get no offsets.
-            Some(reason @ Unmergeable::Postponed) => return Ok(Outcome::Skipped(reason)),
+            Some(reason @ Unmergeable::Postponed) => return Ok(MergeOutcome::Skipped(reason)),
             Some(reason) => return self.write(Err(reason), None, receipt).await,
             None => {}
         }
@@ -255,8 +255,7 @@ impl<'a> WriteMerge<'a> {
     /// Reserves the write's key, so that the merge and a client's retry exclude each other.
     async fn reserve(&self, receipt: &mut Receipt) -> Result<(KeyUse, Option<Reservation<'a>>), EngineError> {
         let (inner, key, logged) = (&self.engine.inner, self.write.key, self.logged);
-        let (abilities, demand) = (inner.store.abilities(), inner.majority_in(&self.name.bucket));
-        let keys = abilities.used_keys()?;
+        let (keys, demand) = (inner.store.used_keys(), inner.majority_in(&self.name.bucket));
         // A shared store keeps its floors, so repeating a write is harmless. Half of the keys are left for clients.
         let stores_key =
             key.is_from_client() || (!self.engine.is_shared() && keys.count() < inner.options.key_limits.keys_max / 2);
@@ -294,13 +293,14 @@ impl<'a> WriteMerge<'a> {
         key_use: Result<KeyUse, Unmergeable>,
         seen: &LiveCells,
         offsets: &LiveCells,
-    ) -> Result<(Outcome, Option<Delta>), EngineError> {
+    ) -> Result<(MergeOutcome, Option<Delta>), EngineError> {
         let Self { engine, name, write, is_dry_run, .. } = *self;
         let inner = &engine.inner;
         let (dot, retention) = (inner.clock.draw()?, inner.options.key_limits.retention);
-        let mut outcome = key_use.map_or_else(Outcome::Skipped, |it| write.outcome(seen, it, dot.actor, retention));
-        if !matches!(outcome, Outcome::Skipped(_)) && write.expires_renewed(seen) {
-            outcome = Outcome::Skipped(Unmergeable::Renewed);
+        let mut outcome =
+            key_use.map_or_else(MergeOutcome::Skipped, |it| write.outcome(seen, it, dot.actor, retention));
+        if !matches!(outcome, MergeOutcome::Skipped(_)) && write.expires_renewed(seen) {
+            outcome = MergeOutcome::Skipped(Unmergeable::Renewed);
         }
         let props = inner.buckets.props(&name.bucket);
         Ok((outcome, if is_dry_run { None } else { write.resolve(outcome, (seen, offsets), props.as_deref(), dot) }))
@@ -312,7 +312,7 @@ impl<'a> WriteMerge<'a> {
         key_use: Result<KeyUse, Unmergeable>,
         attempt: Option<&mut (dyn Attempt + '_)>,
         receipt: &mut Receipt,
-    ) -> Result<Outcome, EngineError> {
+    ) -> Result<MergeOutcome, EngineError> {
         let Self { engine, name, write, is_dry_run, .. } = *self;
         let (inner, offsets_name) = (&engine.inner, Topic::Offsets(name).name());
         let demand = inner.majority_in(&name.bucket);
@@ -321,7 +321,7 @@ impl<'a> WriteMerge<'a> {
         let _permit = inner.bare_permit(name, size_bytes, demand).await?;
         let offsets = self.offsets(receipt).await?;
 
-        let (mut outcome, mut next_offsets) = (Outcome::Present, (Vec::new(), Vec::new()));
+        let (mut outcome, mut next_offsets) = (MergeOutcome::Present, (Vec::new(), Vec::new()));
         let resolve = |seen: LiveCells| {
             let delta;
             (outcome, delta) = self.resolve(key_use, &seen, &offsets)?;
@@ -331,9 +331,9 @@ impl<'a> WriteMerge<'a> {
             Ok(delta)
         };
         if inner.update_once(name, write.plan(), demand, attempt, receipt, resolve).await? {
-            engine.notice_tombstones(name, &inner.store.inspect(name, demand, receipt).await?.values.cells);
+            engine.find_tombstones(name, receipt).await?;
         }
-        if fault::is_planted("merge-stops-before-progress") && outcome == Outcome::Merged {
+        if fault::is_planted("merge-stops-before-progress") && outcome == MergeOutcome::Merged {
             return Err(EngineError::Timeout);
         }
         let (cells, floors) = next_offsets;

@@ -23,13 +23,12 @@ pub(super) fn start(inner: &Arc<Inner>) -> AbortOnDropHandle<()> {
 async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
     let mut last = Instant::now();
     while let Some(inner) = inner.upgrade() {
-        let Some(log) = inner.store.abilities().change_log else { return };
         let pause =
             inner.buckets.feeds().all().map(|feed| feed.retention / 4).fold(PAUSE_MAX, Duration::min).max(PAUSE_MIN);
         if !wall_clock::is_confirmed() {
             last = Instant::now();
         } else if last.elapsed() >= pause {
-            match log.trim().await {
+            match inner.store.change_log().trim().await {
                 Ok(()) => {}
                 Err(error @ StoreError::Damaged { .. }) => {
                     tracing::warn!(%error, "old change feed entries cannot be removed until the store is repaired")

@@ -15,7 +15,7 @@ use crate::domain::cell::{CellKey, CounterShare, Element, Path, Payload};
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::condition::Conditions;
 use crate::domain::datatype::dotted::{self, DottedField, Repeatable};
-use crate::domain::datatype::update::{Request, resolve};
+use crate::domain::datatype::update::{UpdateInput, resolve};
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
 use crate::domain::datatype::{DataType, ELEMENT_BYTES, Operation, UpdateError, overwrite};
 use crate::domain::deadline;
@@ -35,7 +35,6 @@ use crate::support::telemetry::tally;
 /// An update, as a front end passes it to the engine.
 #[derive(Debug)]
 pub struct Update {
-    /// The operation.
     pub operation: Operation,
     /// The context's bytes, if the client sent any. A context without bytes counts as none.
     pub context: Option<Bytes>,
@@ -199,7 +198,8 @@ impl Change for UpdateChange<'_> {
         // A replacement stores only what it changes, and a HyperLogLog stores no members.
         let is_stored_whole = !self.guarantees.replaces_value && !matches!(self.operation, Operation::Hll(_));
         let bytes = self.operation.size_bytes().saturating_sub(self.elements * ELEMENT_BYTES);
-        match write.engine.inner.store.abilities().update_bytes_max.filter(|max| is_stored_whole && bytes > *max) {
+        let bytes_max = write.engine.inner.store.mode().shared().map(|shared| shared.update_bytes_max());
+        match bytes_max.filter(|max| is_stored_whole && bytes > *max) {
             Some(size_bytes_max) => Err(StoreError::TooLarge { size_bytes_max }.into()),
             None => Ok(()),
         }
@@ -237,7 +237,8 @@ impl Change for UpdateChange<'_> {
         let needs_object = self.needs_object() || (write.is_in_transaction && write.context.is_some());
         if write.guarantees.is_conditional() || *replaces_value || needs_object {
             selections.extend(Selection::values());
-        } else if !write.engine.inner.store.has_eager_tombstones() {
+        } else if write.engine.is_shared() {
+            // A read costs more than a write there, so tombstones stay hidden until the reaper removes them.
             selections.retain(|selection| *selection != Selection::Siblings);
         }
         if write.demand.is_conditional
@@ -255,7 +256,7 @@ impl Change for UpdateChange<'_> {
     }
 
     fn preview(&self, write: &Write<'_>, dot: Dot, seen: LiveCells) -> Result<Delta, EngineError> {
-        let request = Request {
+        let request = UpdateInput {
             dot,
             assigned: dot.time,
             context: write.context.as_ref(),
@@ -321,7 +322,7 @@ impl UpdateChange<'_> {
                 self.elements += cells;
             }
             None if may_rewrite(write.engine) => {}
-            None => return Err(StoreError::MapTooLarge.into()),
+            None => return Err(EngineError::MapTooLarge),
         }
         Ok(())
     }
@@ -394,12 +395,12 @@ impl UpdateChange<'_> {
         // A register assignment must also replace a value from a server whose clock is ahead.
         let assigned = dot.time.max(seen.after_assignments());
         let request =
-            Request { dot, assigned, context: write.context.as_ref(), hll_precision: write.props.hll_precision() };
+            UpdateInput { dot, assigned, context: write.context.as_ref(), hll_precision: write.props.hll_precision() };
         if self.edit_memory.is_some() {
             let edit = overwrite::edit(&operation, &seen).map_err(EngineError::from);
             let limits = write.engine.inner.options.update_limits;
             match edit.and_then(|edit| Ok(limits.check(&edit).map(|_| edit)?)) {
-                Ok(edit) => return Ok(resolve(edit, Request { context: None, ..request }, seen, true)?),
+                Ok(edit) => return Ok(resolve(edit, UpdateInput { context: None, ..request }, seen, true)?),
                 Err(error) if !may_rewrite(write.engine) => return Err(error),
                 Err(_) => {}
             }

@@ -10,7 +10,7 @@ use super::member::{EtcdRequest, Group};
 use super::membership::Unfit;
 use super::roster::{Primary, Roster, Shard, Topology};
 use super::view::Claims;
-use crate::domain::atomix::{Partition, Refusal};
+use crate::domain::atomix::{NotServing, Partition};
 use crate::support::join::try_join_all;
 use crate::support::sorting::CollectTree;
 
@@ -20,9 +20,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Where a command finds the keys of a partition.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Location {
-    /// Whether the group of the member that was asked has the partition.
+    /// Whether the partition belongs to the responding member's group.
     pub(crate) is_own: bool,
-    /// Its primary, unless there is none, or it is that member.
+    /// The partition's primary, if it has one other than the responding member.
     pub(crate) elsewhere: Option<Primary>,
     /// Why that member would not serve it.
     pub(crate) refusal: Option<String>,
@@ -92,9 +92,9 @@ impl Group {
 
     fn refuse_foreign(&self, topology: &Topology) {
         let refusal = |partition: Partition| match topology.shard_of(partition) {
-            Some(shard) => Refusal::NotPrimary(shard.roster.primary.as_ref().map(|primary| primary.address.clone())),
-            None if topology.others.is_none() => Refusal::NotPrimary(None),
-            None => Refusal::Unclaimed(partition.number()),
+            Some(shard) => NotServing::NotPrimary(shard.roster.primary.as_ref().map(|primary| primary.address.clone())),
+            None if topology.others.is_none() => NotServing::NotPrimary(None),
+            None => NotServing::Unclaimed(partition.number()),
         };
         let foreign = self.0.maps.partitions().all().filter(|partition| !self.0.partitions.contains(*partition));
         self.0.replica.refuse_foreign(foreign.map(|partition| (partition, refusal(partition))).collect_tree());
@@ -105,10 +105,10 @@ impl Group {
         let topology = self.0.topology.borrow().clone();
         let location = |partition: Partition| {
             let (shard, refusal) = (topology.shard_of(partition), self.0.maps.admit_to(partition).err());
-            let is_elsewhere = matches!(refusal, Some(Refusal::NotPrimary(Some(_))));
+            let is_elsewhere = matches!(refusal, Some(NotServing::NotPrimary(Some(_))));
             let elsewhere = shard.filter(|_| is_elsewhere).and_then(|shard| shard.roster.primary.clone());
             let refusal = refusal.map(|refusal| match (refusal, shard) {
-                (Refusal::NotPrimary(None), Some(shard)) => {
+                (NotServing::NotPrimary(None), Some(shard)) => {
                     format!("the group {}, which serves partition {}, has no primary", shard.group, partition.number())
                 }
                 (refusal, _) => refusal.to_string(),

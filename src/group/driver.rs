@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::error::Error;
 use std::pin::Pin;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
 use super::etcd::EtcdError;
 use super::lead::Route;
-use super::link::LinkError;
+use super::machine::LinkError;
 use super::member::{EtcdRequest, Group};
 use super::membership::{Membership, Unfit};
 use super::peers::Link;
@@ -197,7 +197,7 @@ impl Group {
 
     /// Logs when requests to etcd begin and end to fail.
     pub(super) fn note(&self, request: EtcdRequest, failure: Option<&EtcdError>) {
-        let mut failures = self.0.etcd_failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = self.0.etcd_failures.lock();
         if let Some(error) = failure {
             if failures.is_empty() {
                 tracing::warn!(error = error.to_string(), "a request to etcd failed");
@@ -280,9 +280,9 @@ impl Group {
     async fn keep(self, route: Route, dial: Dial) {
         loop {
             let dialled = task::caught("a link to a backup", dial(Link::new(self.clone(), route.clone()))).await;
-            let reason = dialled.map_or_else(|panicked| panicked.to_string(), |error| error.0);
+            let reason = dialled.unwrap_or_else(|panicked| LinkError::Other(panicked.to_string()));
             if self.step(|machine, _| machine.fail(&route, reason.clone())) {
-                tracing::warn!(member = ?route.name, reason, "lost the connection to a replica");
+                tracing::warn!(member = ?route.name, reason = reason.to_string(), "lost the connection to a replica");
                 self.0.wake.notify_one();
             }
             sleep(RETRY_INTERVAL).await;
@@ -301,11 +301,11 @@ mod tests {
     use crate::group::lead::Lead;
     use crate::group::view::{Member, Presence, View};
     use crate::group::{EtcdOptions, GroupOptions, Rules};
-    use crate::store::StoreBase;
-    use crate::store::memory::MemoryStore;
+    use crate::store::Control;
+    use crate::tests::SlowStore;
 
     /// A member with a lease, which has not registered yet, and has no etcd.
-    async fn member(store: Arc<MemoryStore>) -> (Group, Stored) {
+    async fn member(store: Arc<SlowStore>) -> (Group, Stored) {
         let long = Duration::from_secs(3600);
         let options = MapOptions {
             partitions: Partitions::new(NonZeroU32::MIN),
@@ -336,7 +336,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_member_that_cannot_store_the_floor_proposes_nothing_and_tells_why() {
-        let store = Arc::new(MemoryStore::new(ActorId(1)));
+        let store = Arc::new(SlowStore::new(ActorId(1)));
         let (group, mut stored) = member(store.clone()).await;
         assert!(matches!(group.take_in(snapshot(5), &mut stored).await, Ok(Some(Transaction::Register { .. }))));
         store.close();
@@ -348,19 +348,19 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_primary_steps_down_when_a_backup_knows_a_later_term() {
-        let (group, _) = member(Arc::new(MemoryStore::new(ActorId(1)))).await;
+        let (group, _) = member(Arc::new(SlowStore::new(ActorId(1)))).await;
         let machine = &mut *group.machine();
         machine.lead = Some(Lead::new(2, 1, Duration::MAX));
         for (term, reason, leads) in [(2, "no answer", true), (1, "stale term", true), (2, "stale term", false)] {
             let to = Presence { incarnation: 2, address: "b:1".into(), ..Presence::default() };
-            machine.fail(&Route { term, number: 1, name: "b".into(), to }, reason.into());
+            machine.fail(&Route { term, number: 1, name: "b".into(), to }, LinkError::received(reason));
             assert_eq!(machine.lead.is_some(), leads, "{term} {reason}");
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_roster_follows_a_member_that_comes_without_a_new_view() {
-        let (group, mut stored) = member(Arc::new(MemoryStore::new(ActorId(1)))).await;
+        let (group, mut stored) = member(Arc::new(SlowStore::new(ActorId(1)))).await;
         let mut snapshot = snapshot(0);
         group.take_in(snapshot.clone(), &mut stored).await.unwrap();
         let mut topology = group.topology();

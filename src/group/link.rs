@@ -5,8 +5,8 @@
 use std::convert::Infallible;
 
 use futures_util::future::try_join_all;
-use thiserror::Error;
 
+use super::machine::LinkError;
 use crate::domain::atomix::{Change, ChangePage, KeyState, Partition, Partitions};
 use crate::support::fault;
 
@@ -15,11 +15,6 @@ const ROUND_BYTES: usize = 4 * 1024 * 1024;
 /// The bytes of names and keys at which a listing takes no further key.
 const LISTING_BYTES: usize = 1024 * 1024;
 const PARTITIONS_AT_ONCE: usize = 16;
-
-/// Why a link has ended. Another attempt may succeed.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("{0}")]
-pub(crate) struct LinkError(pub(crate) String);
 
 /// Changes by partition. No key comes twice.
 pub(crate) type Round = Vec<(Partition, Vec<Change>)>;
@@ -189,7 +184,7 @@ impl Cursor {
             if self.is_cut[at] && size_bytes < ROUND_BYTES {
                 let page = maps.changes(partition, self.sent[at]).await?;
                 if !are_kept && maps.forgotten_to(partition) > self.sent[at] {
-                    return Err(LinkError(
+                    return Err(LinkError::Other(
                         "the replica is too far behind: some tombstones expired before the replica received them"
                             .to_owned(),
                     ));

@@ -9,7 +9,7 @@ use super::lead::{Lead, Route};
 use super::membership::Membership;
 use super::options::Rules;
 use super::view::{MEMBERS_MAX, Member, Presence, Renewal, Snapshot, Transaction, View};
-use crate::domain::atomix::{Refusal, Role, Standing};
+use crate::domain::atomix::{NotServing, Role, Standing};
 use crate::support::fault;
 use crate::support::sorting::DynSort;
 
@@ -24,13 +24,30 @@ pub(crate) struct Call {
     pub(crate) term: u64,
     /// The incarnation of the primary.
     pub(crate) from: u64,
-    /// That of the backup.
+    /// The incarnation of the backup.
     pub(crate) to: u64,
+}
+
+/// Why a link has ended. Another attempt may succeed.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub(crate) enum LinkError {
+    /// The backup knows a later term.
+    #[error("{}", RejectedCall::StaleTerm)]
+    StaleTerm,
+    #[error("{0}")]
+    Other(String),
+}
+
+impl LinkError {
+    /// Decodes the message of a backup's error response.
+    pub(crate) fn received(message: &str) -> Self {
+        if message == Self::StaleTerm.to_string() { Self::StaleTerm } else { Self::Other(message.to_owned()) }
+    }
 }
 
 /// Why a backup takes nothing from a caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub(crate) enum Rejection {
+pub(crate) enum RejectedCall {
     /// The text is that for standbys (`atomix.md#failures`).
     #[error("stale term")]
     StaleTerm,
@@ -124,9 +141,9 @@ impl Machine {
     }
 
     /// As the primary, notes the end of a connection. Returns whether that is news.
-    pub(super) fn fail(&mut self, route: &Route, reason: String) -> bool {
+    pub(super) fn fail(&mut self, route: &Route, error: LinkError) -> bool {
         let Some(lead) = self.lead.as_mut().filter(|lead| lead.term == route.term) else { return false };
-        if reason != Rejection::StaleTerm.to_string() {
+        if let LinkError::Other(reason) = error {
             return lead.fail(route, reason);
         }
         self.step_down();
@@ -153,14 +170,14 @@ impl Machine {
     }
 
     /// Returns the name of the caller, if this member is its backup.
-    pub(super) fn follow(&self, call: Call) -> Result<&str, Rejection> {
-        let view = self.view().ok_or(Rejection::UnknownPrimary)?;
+    pub(super) fn follow(&self, call: Call) -> Result<&str, RejectedCall> {
+        let view = self.view().ok_or(RejectedCall::UnknownPrimary)?;
         let is_primary = view.member(&view.primary).is_some_and(|primary| primary.incarnation == call.from);
         match call {
-            _ if call.to != self.membership.incarnation => Err(Rejection::OtherMember),
+            _ if call.to != self.membership.incarnation => Err(RejectedCall::OtherMember),
             _ if call.term < view.term && fault::is_planted("skip-fencing") => Ok(&view.primary),
-            _ if call.term < view.term => Err(Rejection::StaleTerm),
-            _ if call.term > view.term || !is_primary || call.from == call.to => Err(Rejection::UnknownPrimary),
+            _ if call.term < view.term => Err(RejectedCall::StaleTerm),
+            _ if call.term > view.term || !is_primary || call.from == call.to => Err(RejectedCall::UnknownPrimary),
             _ => Ok(&view.primary),
         }
     }
@@ -173,7 +190,7 @@ impl Machine {
         marked: &[u64],
         holders: &[u64],
         positions: &[u64],
-    ) -> Result<(), Rejection> {
+    ) -> Result<(), RejectedCall> {
         self.follow(call)?;
         if marked.len() == positions.len() && marked.iter().zip(positions).all(|(marked, now)| marked <= now) {
             for holder in holders.iter().take(MEMBERS_MAX).filter(|holder| **holder != call.to) {
@@ -203,7 +220,7 @@ impl Machine {
         }
         let Some(view) = self.view() else { return Standing::default() };
         let primary = self.seen.primary().filter(|(member, _)| member.incarnation != self.membership.incarnation);
-        let refusal = Some(Refusal::NotPrimary(primary.map(|(_, presence)| presence.address.clone())));
+        let refusal = Some(NotServing::NotPrimary(primary.map(|(_, presence)| presence.address.clone())));
         Standing { term: view.term, role: Role::Backup, refusal, ..Standing::default() }
     }
 
@@ -224,11 +241,11 @@ impl Machine {
             return None;
         }
         let refusal = match () {
-            () if now >= lease_until => Some(Refusal::NoLease),
-            () if found < needed => Some(Refusal::TooFew { found, needed }),
-            () if lead.is_proposal_overdue(now) => Some(Refusal::ViewUnchanged),
-            () if committed.is_none() => Some(Refusal::TakingOver),
-            () => self.is_leaving.then_some(Refusal::HandingOver),
+            () if now >= lease_until => Some(NotServing::NoLease),
+            () if found < needed => Some(NotServing::TooFew { found, needed }),
+            () if lead.is_proposal_overdue(now) => Some(NotServing::ViewUnchanged),
+            () if committed.is_none() => Some(NotServing::TakingOver),
+            () => self.is_leaving.then_some(NotServing::HandingOver),
         };
         if fault::is_planted("ack-before-backups") {
             committed.iter_mut().for_each(|committed| committed.fill(u64::MAX));

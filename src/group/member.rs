@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
 use super::etcd::{Etcd, EtcdError};
@@ -40,7 +41,7 @@ pub(super) enum EtcdRequest {
 pub(super) struct Shared {
     pub(super) name: String,
     pub(super) cluster: Option<String>,
-    /// Those of the group.
+    /// The partitions of the group.
     pub(super) partitions: PartitionSet,
     pub(super) lease: Duration,
     pub(super) maps: Maps,
@@ -64,9 +65,6 @@ pub(super) struct Shared {
 
 impl Group {
     /// Makes the maps those of a member, which serve nothing until it [runs](Self::run).
-    ///
-    /// # Errors
-    /// When the maps belong to another group or have partitions of others, the store fails, or an endpoint of etcd is malformed.
     pub(crate) async fn open(maps: Maps, options: GroupOptions) -> Result<Self, String> {
         let GroupOptions { name, cluster, rules, lease, etcd } = options;
         let partitions = rules.share.as_ref().map(|share| share.partitions.clone());
@@ -120,7 +118,7 @@ impl Group {
 
     /// The state machine, to look at.
     pub(super) fn machine(&self) -> MutexGuard<'_, Machine> {
-        self.0.machine.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.machine.lock()
     }
 
     /// Gives the state machine an input. The maps have the new standing before this returns.

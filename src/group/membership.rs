@@ -14,9 +14,9 @@ pub(super) struct Membership {
     /// The group of the maps. Until they have one, it is the number that a group gets which they found.
     pub(super) group: u64,
     pub(super) incarnation: u64,
-    /// That of the latest view that this member has seen. It is on disk before the member acts on that view.
+    /// The epoch of the latest view that this member has seen. It is on disk before the member acts on that view.
     pub(super) epoch: (u64, u64),
-    /// That of the latest one in which it was in sync.
+    /// The epoch of the latest view in which this member was in sync.
     pub(super) in_sync_epoch: (u64, u64),
     /// For other incarnations, a position of each of our partitions. If our last change of a key is at or before it,
     /// the other has that change on disk, or a later one. Entries only rise, so a mark stays true.

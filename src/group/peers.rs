@@ -5,8 +5,9 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::lead::Route;
-use super::link::{self, Backup, LinkError, Listing, Primary, Replica};
-use super::machine::{Call, Rejection};
+use super::link::{self, Backup, Listing, Primary, Replica};
+use super::machine::LinkError;
+use super::machine::{Call, RejectedCall};
 use super::member::Group;
 use super::view::Presence;
 use crate::domain::atomix::{ChangePage, KeyState, Partition, Partitions};
@@ -93,7 +94,7 @@ pub(crate) struct Follower {
 
 impl Group {
     /// Becomes the backup of a caller, if that is the primary.
-    pub(crate) async fn follow(&self, call: Call) -> Result<Follower, Rejection> {
+    pub(crate) async fn follow(&self, call: Call) -> Result<Follower, RejectedCall> {
         let mut standing = self.0.replica.standing();
         if standing.borrow().term < call.term {
             self.0.wake.notify_one();
@@ -110,7 +111,7 @@ impl Follower {
     }
 
     /// Fails if the caller is no longer the primary.
-    pub(crate) fn check(&self) -> Result<(), Rejection> {
+    pub(crate) fn check(&self) -> Result<(), RejectedCall> {
         self.group.machine().follow(self.call).map(drop)
     }
 
@@ -157,7 +158,7 @@ impl Follower {
 }
 
 fn failed(error: impl ToString) -> LinkError {
-    LinkError(error.to_string())
+    LinkError::Other(error.to_string())
 }
 
 impl Replica for Replicated {

@@ -74,9 +74,6 @@ pub(super) async fn save(maps: &Maps, name: &str, membership: Membership) -> Res
 
 /// For a server without a group: if its maps belong to one, this notes their state, so that the group can tell later
 /// whether they were written to.
-///
-/// # Errors
-/// When the record is damaged or cannot be written.
 pub(crate) async fn note_start_alone(maps: &Maps) -> Result<(), StoreError> {
     let lacking = maps.left_out().await?;
     if !lacking.is_empty() {

@@ -1,13 +1,11 @@
 //! The state of a group, for operators and metrics.
 
-use std::sync::PoisonError;
-
 use serde::{Deserialize, Serialize};
 
 use super::machine::Machine;
 use super::member::{EtcdRequest, Group};
 use super::roster::{Roster, Shard};
-use crate::domain::atomix::{Partition, PartitionSet, Refusal};
+use crate::domain::atomix::{NotServing, Partition, PartitionSet};
 use crate::support::sorting::DynSort;
 use crate::support::telemetry::measure::Measure;
 use crate::support::telemetry::{clock, metrics};
@@ -45,7 +43,7 @@ pub(crate) struct ShardStatus {
     pub(crate) partitions: String,
     pub(crate) term: u64,
     pub(crate) primary: Option<String>,
-    /// That of the primary.
+    /// The address of the primary.
     pub(crate) address: Option<String>,
     /// The members that run and are in sync.
     pub(crate) in_sync: Vec<String>,
@@ -80,7 +78,7 @@ impl Group {
 
     pub(crate) fn status(&self) -> Status {
         let (positions, admitted) = (self.0.maps.positions(), self.0.maps.admit());
-        let etcd_failure = self.0.etcd_failures.lock().unwrap_or_else(PoisonError::into_inner).values().next().cloned();
+        let etcd_failure = self.0.etcd_failures.lock().values().next().cloned();
         let cluster = self.cluster_status();
         let machine = self.machine();
         let (view, seen, me) = (machine.view(), &machine.seen, machine.membership.incarnation);
@@ -116,8 +114,8 @@ impl Group {
             (Err(refusal), failure) => {
                 let problem = match refusal {
                     // The maps learn of a takeover slightly later than the state machine does.
-                    Refusal::NotPrimary(_) if machine.lead.is_some() => Some(Refusal::TakingOver.to_string()),
-                    Refusal::NotPrimary(_) => problem_of_backup(&machine, has_lease),
+                    NotServing::NotPrimary(_) if machine.lead.is_some() => Some(NotServing::TakingOver.to_string()),
+                    NotServing::NotPrimary(_) => problem_of_backup(&machine, has_lease),
                     refusal => Some(refusal.to_string()),
                 };
                 problem.map(|problem| problem + &failure.map(|failure| format!("; {failure}")).unwrap_or_default())
@@ -152,7 +150,7 @@ impl Group {
         let is_unclaimed = |partition: &Partition| topology.others.is_some() && topology.shard_of(*partition).is_none();
         let unclaimed: PartitionSet =
             self.0.maps.partitions().all().filter(is_unclaimed).map(Partition::number).collect();
-        let failures = self.0.etcd_failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let failures = self.0.etcd_failures.lock();
         let problem = failures.get(&EtcdRequest::Cluster).map(ToString::to_string);
         let problem = problem.or_else(|| {
             topology.others.is_none().then(|| "this member has not yet read the group's state from etcd".to_owned())

@@ -104,7 +104,7 @@ pub(crate) struct Presence {
     pub(crate) tls: bool,
     /// Whether it had seen a view when it wrote the key. Then there is a group, even if etcd has lost it.
     pub(super) has_seen_view: bool,
-    /// Its [rules](super::options::Rules), for members that start later. One of 0.2.0 tells neither.
+    /// Its [rules](super::options::Rules), for members that start later.
     #[serde(default)]
     pub(super) in_sync_min: Option<usize>,
     #[serde(default)]

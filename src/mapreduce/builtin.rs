@@ -58,9 +58,6 @@ impl MapFunction {
     }
 
     /// Applies the function to an object.
-    ///
-    /// # Errors
-    /// The fault that Riak reports.
     pub(super) fn apply(&self, input: &MapInput, object: &Mapped, arg: &Term) -> Result<Vec<Term>, Fault> {
         match (self, object) {
             (Self::Links(links), _) => Ok(follow(links, object)),
@@ -104,9 +101,6 @@ fn not_found() -> Term {
 }
 
 /// The only value of an object.
-///
-/// # Errors
-/// When it has several values, or data type content.
 fn value(object: &Mapped) -> Result<Term, Fault> {
     let reason = match object {
         Mapped::Found(contents) => match &contents[..] {
@@ -192,9 +186,6 @@ impl ReduceFunction {
     }
 
     /// Applies the function to some inputs.
-    ///
-    /// # Errors
-    /// The fault that Riak reports.
     pub(super) fn apply(self, mut inputs: Vec<Term>) -> Result<Vec<Term>, Fault> {
         match self {
             Self::Identity => {

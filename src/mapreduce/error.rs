@@ -42,12 +42,7 @@ pub enum JobError {
     Query(#[from] QueryError),
     /// A phase cannot be run.
     #[error("phase {phase} cannot be run: {reason}")]
-    Phase {
-        /// The phase.
-        phase: PhaseName,
-        /// The reason.
-        reason: PhaseRefusal,
-    },
+    Phase { phase: PhaseName, reason: PhaseRefusal },
     /// A phase has a function in Erlang source, which cannot be run.
     #[error("Erlang source code is not supported")]
     ErlangSource,
@@ -104,7 +99,6 @@ pub enum InputsError {
     /// The index cannot have these values.
     #[error("{values:?} are not valid values for the index {index:?}")]
     IndexValues {
-        /// The index.
         index: Bytes,
         /// The values, sorted.
         values: Vec<Term>,
@@ -140,7 +134,6 @@ pub enum QueryError {
     NoFunction {
         /// The phase's language.
         language: &'static str,
-        /// The phase.
         phase: Term,
     },
     /// There are too many phases.
@@ -193,12 +186,7 @@ pub enum PhaseRefusal {
     },
     /// The module has no such function for this kind of phase.
     #[error("the function {function:?} of module {module:?} is not available in Ombak")]
-    NotExported {
-        /// The module.
-        module: Bytes,
-        /// The function.
-        function: Bytes,
-    },
+    NotExported { module: Bytes, function: Bytes },
     /// The function is in an unsupported language, or its description is malformed.
     #[error("the function is not callable")]
     NotCallable,
@@ -225,7 +213,6 @@ pub enum SendingError {
     /// The inputs come from an Erlang function, which cannot be run.
     #[error("there is no function {module:?}:{function:?}")]
     Function {
-        /// The module.
         module: Bytes,
         /// The name.
         function: Bytes,
@@ -239,7 +226,6 @@ pub enum SendingError {
 pub struct Failure {
     /// The number of the phase, from 0.
     pub phase: u32,
-    /// The fault.
     pub fault: Fault,
     /// The input on which the function failed; `None` for a reduce phase.
     pub input: Option<Term>,

@@ -30,7 +30,6 @@ pub enum FilterError {
     Value {
         /// The name of the step.
         name: &'static str,
-        /// The value.
         value: Term,
     },
 }
@@ -325,26 +324,8 @@ fn parse_float(text: &[u8]) -> Option<f64> {
 /// Decodes a text like the value of the first parameter in the query of a URL.
 fn url_decoded(text: &[u8]) -> Vec<u8> {
     let value = text.split(|byte| matches!(byte, b'&' | b';')).next().unwrap_or_default();
-    let mut decoded = Vec::with_capacity(value.len());
-    let mut rest = value;
-    while let Some((&byte, after)) = rest.split_first() {
-        rest = after;
-        let code =
-            after.split_first_chunk().and_then(|([high, low], behind)| Some((16 * hex(*high)? + hex(*low)?, behind)));
-        match (byte, code) {
-            (b'%', Some((code, behind))) => {
-                decoded.push(code);
-                rest = behind;
-            }
-            (b'+', _) => decoded.push(b' '),
-            _ => decoded.push(byte),
-        }
-    }
-    decoded
-}
-
-fn hex(digit: u8) -> Option<u8> {
-    char::from(digit).to_digit(16).and_then(|value| u8::try_from(value).ok())
+    let spaced: Vec<u8> = value.iter().map(|&byte| if byte == b'+' { b' ' } else { byte }).collect();
+    percent_encoding::percent_decode(&spaced).collect()
 }
 
 /// Whether at most `distance_max` insertions, removals and replacements of bytes turn `a` into `b`. This computes only

@@ -9,9 +9,9 @@ use crate::support::erlang::Term;
 
 /// The buckets that a job may read. By default these are all.
 #[derive(Clone, Default)]
-pub(crate) struct ReadGuard(Option<Arc<Refusal>>);
+pub(crate) struct ReadGuard(Option<Arc<ReadCheck>>);
 
-type Refusal = dyn Fn(&BucketName) -> Option<String> + Send + Sync;
+type ReadCheck = dyn Fn(&BucketName) -> Option<String> + Send + Sync;
 
 impl ReadGuard {
     /// Calls `refusal` before each read. It returns a text if the job may not read the bucket.

@@ -18,7 +18,6 @@ pub(super) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
 /// The encoding of a job and of its results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
-    /// JSON.
     Json,
     /// External terms of Erlang.
     Term,
@@ -57,7 +56,6 @@ pub enum Inputs {
     Bucket(BucketName),
     /// The keys of a bucket that pass key filters.
     Filtered {
-        /// The bucket.
         bucket: BucketName,
         /// The steps of the filter.
         filters: Vec<Term>,
@@ -80,7 +78,6 @@ pub enum Inputs {
 /// A query of a secondary index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IndexInput {
-    /// The bucket.
     pub bucket: BucketName,
     /// The range of the index.
     pub range: IndexRange,
@@ -129,7 +126,7 @@ fn index_value(index: &[u8], value: &Term) -> Option<Bytes> {
             Integer::parse(&text).map(|integer| integer.text().clone())
         }
         (Some(TermKind::Integer), _) => None,
-        // The index name is invalid. The caller checks that, whatever the value is.
+        // The index name is invalid. The caller reports an invalid name, so any value will do.
         (None, _) if !index::is_built_in(index) => Some(Bytes::new()),
         // For the index of the bucket, the value may be the bucket with its type.
         (None, Term::Tuple(_)) if index == index::BUCKET_INDEX => bucket_name(value).map(|name| name.bucket),
@@ -151,14 +148,12 @@ pub struct Phase {
 pub enum PhaseKind {
     /// Calls a function with each object.
     Map {
-        /// The function.
         function: Function,
         /// The additional argument of the function.
         arg: Term,
     },
     /// Calls a function with all inputs.
     Reduce {
-        /// The function.
         function: Function,
         /// The additional argument of the function. The built-in functions ignore it.
         arg: Term,
@@ -180,12 +175,7 @@ pub struct LinkMatch {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Function {
     /// An exported function of an Erlang module.
-    Module {
-        /// The module.
-        module: Bytes,
-        /// The function.
-        function: Bytes,
-    },
+    Module { module: Bytes, function: Bytes },
     /// A function in Erlang source, in the job or in an object.
     ErlangSource,
     /// A function in JavaScript.

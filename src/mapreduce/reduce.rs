@@ -51,9 +51,6 @@ impl Reducer {
     }
 
     /// Adds inputs.
-    ///
-    /// # Errors
-    /// When the function fails.
     pub(super) async fn add(&mut self, batch: Batch, phase: u32) -> Result<(), JobError> {
         self.terms.extend(batch.terms);
         self.charge.absorb(batch.charge);
@@ -93,9 +90,6 @@ impl Reducer {
     }
 
     /// Ends the phase, and returns its result. The function is called once more, even if there were no inputs.
-    ///
-    /// # Errors
-    /// When the function fails.
     pub(super) async fn finish(mut self, phase: u32) -> Result<Batch, JobError> {
         self.reduce(phase, true).await?;
         let terms = match self.function {

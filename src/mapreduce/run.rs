@@ -89,9 +89,6 @@ pub(crate) fn start(
 }
 
 /// Reads the functions that are stored in objects.
-///
-/// # Errors
-/// When such an object does not exist.
 async fn load_scripts(
     engine: &Engine,
     guard: &ReadGuard,
@@ -248,13 +245,13 @@ mod tests {
     use crate::domain::object::PutCondition;
     use crate::engine::{EngineOptions, PutRequest, WriteOptions};
     use crate::mapreduce::{Fault, JavaScriptLimits, PhaseRefusal};
-    use crate::store::memory::MemoryStore;
     use crate::support::erlang::external::TermLimits;
     use crate::support::erlang::print;
+    use crate::tests::SlowStore;
 
     async fn engine() -> Engine {
         let options = EngineOptions { create_default_types: true, ..EngineOptions::default() };
-        Engine::start(Arc::new(MemoryStore::new(ActorId(1))), options).await.unwrap()
+        Engine::start(Arc::new(SlowStore::new(ActorId(1))), options).await.unwrap()
     }
 
     async fn put(engine: &Engine, key: &str, value: String, links: &[(&'static str, &'static str)]) {

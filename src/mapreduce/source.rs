@@ -47,9 +47,6 @@ struct Listing {
 
 impl Source {
     /// Opens the inputs of a job. Listings and index queries end after `patience`.
-    ///
-    /// # Errors
-    /// When the inputs are invalid.
     pub(super) fn open(
         engine: &Engine,
         inputs: Inputs,

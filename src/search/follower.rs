@@ -64,7 +64,7 @@ pub(super) fn start(engine: Engine, dir: PathBuf, board: Board) -> Following {
 
 /// Ends with the last index.
 async fn follow(engine: &Engine, dir: &Path, board: &Board, stop: &CancellationToken) {
-    let Some(feed) = engine.search_feed() else { return };
+    let feed = engine.search_feed();
     let Some(_lock) = stop.run_until_cancelled(lock(engine, dir, board)).await else { return };
     let (indexers, slots, large) = (Vec::new(), Slots::default(), (0, Instant::now()));
     let mut follower = Follower { engine, feed, dir, board, indexers, slots, generation: None, large };
@@ -94,7 +94,7 @@ struct Follower<'a> {
     board: &'a Board,
     indexers: Vec<Indexer>,
     slots: Slots,
-    /// That of the catalog whose indexes these are.
+    /// The generation of the catalog whose indexes these are.
     generation: Option<u64>,
     /// The index that had the last large object, and the time for the next one.
     large: (IndexId, Instant),

@@ -110,8 +110,7 @@ impl Search {
         let Shared { engine, board, .. } = &*self.shared;
         let id = engine.buckets().catalog().indexes.get(index).ok_or(SearchError::NoIndex)?.id;
         let unavailable = |reason: &str| SearchError::Unavailable(format!("cannot wait for recent writes: {reason}"));
-        let feed = engine.search_feed().ok_or_else(|| unavailable("the store has no change feeds"))?;
-        let position = feed.acknowledged_position(id).await.map_err(|reason| unavailable(&reason))?;
+        let position = engine.search_feed().acknowledged_position(id).await.map_err(|reason| unavailable(&reason))?;
         if board.look(id, |status| status.watermark < position) {
             board.request_round();
         }
@@ -196,12 +195,12 @@ mod tests {
     use crate::domain::key::{BucketName, ObjectName};
     use crate::engine::EngineOptions;
     use crate::search::solr::{Documents, Schema, default_schema};
-    use crate::store::memory::MemoryStore;
+    use crate::tests::SlowStore;
 
     #[tokio::test]
     async fn a_query_that_waits_for_its_turn_does_not_see_a_new_build_begin() {
         let dir = tempfile::tempdir().unwrap();
-        let engine = Engine::start(Arc::new(MemoryStore::new(ActorId(1))), EngineOptions::default()).await.unwrap();
+        let engine = Engine::start(Arc::new(SlowStore::new(ActorId(1))), EngineOptions::default()).await.unwrap();
         catalog::create_index(&engine, &IndexInfo::with_defaults("i".into(), None, None, 3)).await.unwrap();
         let catalog = engine.buckets().catalog();
         let id = catalog.indexes[&b"i"[..]].id;

@@ -67,7 +67,7 @@ struct Open {
     progress: Progress,
     committed_position: Position,
     watermark: Watermark,
-    /// That of the revision for which the plan was made.
+    /// The fingerprint of the revision for which the plan was made.
     fingerprint: Option<u64>,
     lacks: Lacks,
 }

@@ -12,7 +12,7 @@ use super::error::SearchError;
 use super::handle::Search;
 use super::index::{Index, IndexError, Keys, Limits};
 use crate::search::solr::request::Dialect;
-use crate::search::solr::{Answer, QueryError, Request};
+use crate::search::solr::{Answer, QueryError, SolrRequest};
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::request::Severity;
 use crate::support::wall_clock;
@@ -66,7 +66,7 @@ impl Search {
         receipt: &mut Receipt,
         word: impl Fn(&Answer, &mut Output) -> io::Result<T> + Send + Sync + 'static,
     ) -> Result<(Vec<u8>, T), SearchError> {
-        let work = move |index: &Index, request: &Request, limits: Limits| {
+        let work = move |index: &Index, request: &SolrRequest, limits: Limits| {
             let mut out = Output::new(limits.memory_bytes.min(reply_bytes_max));
             let more =
                 word(&index.search(request, limits)?, &mut out).map_err(|_| IndexError::TooLarge(out.bytes_max))?;
@@ -83,7 +83,7 @@ impl Search {
         parameters: &[(String, String)],
         receipt: &mut Receipt,
     ) -> Result<Keys, SearchError> {
-        let work = |index: &Index, request: &Request, limits| {
+        let work = |index: &Index, request: &SolrRequest, limits| {
             index.keys(request, limits).map(|keys| (keys.memory_bytes(), keys))
         };
         self.run(index, parameters, Dialect::Solr, BYTES_MAX, receipt, work).await
@@ -97,11 +97,11 @@ impl Search {
         dialect: Dialect,
         bytes_max: usize,
         receipt: &mut Receipt,
-        work: impl Fn(&Index, &Request, Limits) -> Result<(usize, T), IndexError> + Send + Sync + 'static,
+        work: impl Fn(&Index, &SolrRequest, Limits) -> Result<(usize, T), IndexError> + Send + Sync + 'static,
     ) -> Result<T, SearchError> {
         self.index(index).ok_or(SearchError::NoIndex)?;
         self.shared.engine.check_clock(index)?;
-        let mut request = Request::parse(parameters, wall_clock::now())?;
+        let mut request = SolrRequest::parse(parameters, wall_clock::now())?;
         request.dialect = dialect;
         if request.is_consistent {
             self.wait_for_writes(index).await?;

@@ -110,12 +110,15 @@ impl std::fmt::Debug for Access {
 mod tests {
     use super::super::{Algorithm, Audit, Names, Resource, RoleChange};
     use super::*;
-    use crate::domain::dot::ActorId;
-    use crate::store::memory::MemoryStore;
+    use crate::store::cassandra::{CassandraOptions, CassandraStore};
+    use crate::tests::cassandra_sim::cluster::{Cluster, Network, ServerLink, TestClock};
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn nobody_is_served_by_permissions_that_others_may_have_taken_back() {
-        let store = Arc::new(MemoryStore::of_several(ActorId(1)));
+        let (now, minute) = (std::time::Duration::ZERO, std::time::Duration::from_secs(60));
+        let link = ServerLink::new(&Cluster::new(Network::Calm, 0), 0, now);
+        let clock = TestClock::new(tokio::time::Instant::now(), now);
+        let store = Arc::new(CassandraStore::open(link.clone(), clock, CassandraOptions::new(1)).await.unwrap());
         let security =
             Security::load(store.clone(), Algorithm::Pbkdf2 { iterations: 1 }, crate::security::TlsSupport::Mutual)
                 .await
@@ -129,7 +132,8 @@ mod tests {
         let access = Access::of("bob", security.directory().identity("bob").unwrap(), security);
         let check = || access.check("riak_kv.get", Place::Bucket(b"t", b"b"));
         assert_eq!(check(), Ok(()));
-        store.cut_off();
+        link.stop(minute);
+        tokio::time::advance(minute / 2).await;
         assert_eq!(check(), Err(NoAccess::Unknown));
     }
 }

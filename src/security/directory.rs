@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::name::{self, PREFIXES};
-use super::{Grants, Network, PasswordHash, Permission, Permissions, Refusal, Resource};
+use super::{Grants, Network, PasswordHash, Permission, Permissions, RefusedChange, Resource};
 use crate::support::sorting::CollectTree;
 
 /// The name that stands for all users in a command.
@@ -103,9 +103,7 @@ impl Names {
 pub enum Holder {
     /// All users.
     All,
-    /// A user.
     User(String),
-    /// A group.
     Group(String),
 }
 
@@ -122,24 +120,19 @@ impl Directory {
         self.users.values_mut().for_each(|user| user.sources.clear());
     }
 
-    /// All users.
     pub fn users(&self) -> impl Iterator<Item = (&str, &User)> {
         self.users.iter().map(|(name, user)| (&name[..], user))
     }
 
-    /// All groups.
     pub fn groups(&self) -> impl Iterator<Item = (&str, &Role)> {
         self.groups.iter().map(|(name, group)| (&name[..], group))
     }
 
     /// Finds a user by a name in any case. Returns the stored name too.
-    ///
-    /// # Errors
-    /// When there is no such user.
-    pub fn user(&self, name: &str) -> Result<(&str, &User), Refusal> {
+    pub fn user(&self, name: &str) -> Result<(&str, &User), RefusedChange> {
         let name = name::lower_case(name);
         let found = self.users.get_key_value(&name);
-        found.map(|(name, user)| (&name[..], user)).ok_or(Refusal::UnknownUser(name))
+        found.map(|(name, user)| (&name[..], user)).ok_or(RefusedChange::UnknownUser(name))
     }
 
     /// The identity of the user with exactly this name.
@@ -148,13 +141,10 @@ impl Directory {
     }
 
     /// Finds a group by a name in any case. Returns the stored name too.
-    ///
-    /// # Errors
-    /// When there is no such group.
-    pub fn group(&self, name: &str) -> Result<(&str, &Role), Refusal> {
+    pub fn group(&self, name: &str) -> Result<(&str, &Role), RefusedChange> {
         let name = name::lower_case(name);
         let found = self.groups.get_key_value(&name);
-        found.map(|(name, group)| (&name[..], group)).ok_or(Refusal::UnknownGroup(name))
+        found.map(|(name, group)| (&name[..], group)).ok_or(RefusedChange::UnknownGroup(name))
     }
 
     /// Every source, with the name of its user. `None` stands for all users.
@@ -170,7 +160,7 @@ impl Directory {
     ///
     /// # Errors
     /// When the name is not allowed or in use, or a group is unknown.
-    pub fn add_user(&mut self, name: &str, change: RoleChange) -> Result<(), Refusal> {
+    pub fn add_user(&mut self, name: &str, change: RoleChange) -> Result<(), RefusedChange> {
         let name = new_name(name, &self.users)?;
         let role = self.new_role(change.groups, change.options)?;
         self.user_ids.insert(name.clone(), fastrand::u64(..));
@@ -182,11 +172,11 @@ impl Directory {
     ///
     /// # Errors
     /// When the name is not allowed or in use, or a group is unknown.
-    pub fn add_group(&mut self, name: &str, change: RoleChange) -> Result<(), Refusal> {
+    pub fn add_group(&mut self, name: &str, change: RoleChange) -> Result<(), RefusedChange> {
         let name = new_name(name, &self.groups)?;
         let group = self.new_role(change.groups, change.options)?;
         if change.password.is_some() {
-            return Err(Refusal::PasswordOfGroup);
+            return Err(RefusedChange::PasswordOfGroup);
         }
         self.groups.insert(name, group);
         Ok(())
@@ -196,7 +186,7 @@ impl Directory {
     ///
     /// # Errors
     /// When the user or a group is unknown.
-    pub fn alter_user(&mut self, name: &str, change: RoleChange) -> Result<(), Refusal> {
+    pub fn alter_user(&mut self, name: &str, change: RoleChange) -> Result<(), RefusedChange> {
         let (name, user) = self.user(existing(name)?)?;
         let role = self.altered(&user.role, change.groups, change.options)?;
         let password = change.password.or_else(|| user.password.clone());
@@ -209,21 +199,18 @@ impl Directory {
     ///
     /// # Errors
     /// When the group, or one that it is to be a member of, is unknown.
-    pub fn alter_group(&mut self, name: &str, change: RoleChange) -> Result<(), Refusal> {
+    pub fn alter_group(&mut self, name: &str, change: RoleChange) -> Result<(), RefusedChange> {
         let (name, group) = self.group(existing(name)?)?;
         let (name, group) = (name.to_owned(), self.altered(group, change.groups, change.options)?);
         if change.password.is_some() {
-            return Err(Refusal::PasswordOfGroup);
+            return Err(RefusedChange::PasswordOfGroup);
         }
         self.groups.insert(name, group);
         Ok(())
     }
 
     /// Deletes a user, with all grants and sources.
-    ///
-    /// # Errors
-    /// When there is no such user.
-    pub fn delete_user(&mut self, name: &str) -> Result<(), Refusal> {
+    pub fn delete_user(&mut self, name: &str) -> Result<(), RefusedChange> {
         let name = self.user(existing(name)?)?.0.to_owned();
         self.users.remove(&name);
         self.user_ids.remove(&name);
@@ -231,10 +218,7 @@ impl Directory {
     }
 
     /// Deletes a group with its grants and memberships. A later group of the same name does not get them back.
-    ///
-    /// # Errors
-    /// When there is no such group.
-    pub fn delete_group(&mut self, name: &str) -> Result<(), Refusal> {
+    pub fn delete_group(&mut self, name: &str) -> Result<(), RefusedChange> {
         let name = self.group(existing(name)?)?.0.to_owned();
         self.groups.remove(&name);
         let of_users = self.users.values_mut().map(|user| &mut user.role);
@@ -248,18 +232,18 @@ impl Directory {
     ///
     /// # Errors
     /// When a user is unknown.
-    pub fn add_source(&mut self, names: &Names, network: Network, source: &Source) -> Result<(), Refusal> {
+    pub fn add_source(&mut self, names: &Names, network: Network, source: &Source) -> Result<(), RefusedChange> {
         let Names::Each(names) = names else {
             self.sources.insert(network, source.clone());
             return Ok(());
         };
         if names.is_empty() {
-            return Err(Refusal::Nothing("users"));
+            return Err(RefusedChange::Nothing("users"));
         }
         let (known, unknown): (Vec<_>, Vec<_>) =
             names.iter().map(|name| name::lower_case(name)).partition(|name| self.users.contains_key(name));
         if !unknown.is_empty() {
-            return Err(Refusal::UnknownUsers(unknown));
+            return Err(RefusedChange::UnknownUsers(unknown));
         }
         for name in known {
             self.users.entry(name).or_default().sources.insert(network, source.clone());
@@ -287,7 +271,7 @@ impl Directory {
     ///
     /// # Errors
     /// When a name or a permission is unknown.
-    pub fn grant(&mut self, permissions: &str, on: &Resource, names: &Names) -> Result<(), Refusal> {
+    pub fn grant(&mut self, permissions: &str, on: &Resource, names: &Names) -> Result<(), RefusedChange> {
         self.change_grants(permissions, names, |grants, permissions| grants.grant(on.clone(), permissions))
     }
 
@@ -295,7 +279,7 @@ impl Directory {
     ///
     /// # Errors
     /// When a name or a permission is unknown.
-    pub fn revoke(&mut self, permissions: &str, on: &Resource, names: &Names) -> Result<(), Refusal> {
+    pub fn revoke(&mut self, permissions: &str, on: &Resource, names: &Names) -> Result<(), RefusedChange> {
         self.change_grants(permissions, names, |grants, permissions| grants.revoke(on, permissions))
     }
 
@@ -304,11 +288,11 @@ impl Directory {
         permissions: &str,
         names: &Names,
         change: impl Fn(&mut Grants, Permissions),
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RefusedChange> {
         let (holders, mut refusals) = self.named_holders(names);
         let permissions = named_permissions(permissions).map_err(|refusal| refusals.push(refusal)).unwrap_or_default();
         if !refusals.is_empty() {
-            return Err(Refusal::Several(refusals));
+            return Err(RefusedChange::Several(refusals));
         }
         for holder in holders {
             match holder {
@@ -321,10 +305,10 @@ impl Directory {
     }
 
     /// The users and groups that the names stand for, and the errors in the names.
-    pub(crate) fn named_holders(&self, names: &Names) -> (Vec<Holder>, Vec<Refusal>) {
+    pub(crate) fn named_holders(&self, names: &Names) -> (Vec<Holder>, Vec<RefusedChange>) {
         let names = match names {
             Names::All => return (vec![Holder::All], Vec::new()),
-            Names::Each(names) if names.is_empty() => return (Vec::new(), vec![Refusal::Nothing("names")]),
+            Names::Each(names) if names.is_empty() => return (Vec::new(), vec![RefusedChange::Nothing("names")]),
             Names::Each(names) => names,
         };
         let (mut holders, mut unknown, mut ambiguous) = (Vec::new(), Vec::new(), Vec::new());
@@ -336,8 +320,8 @@ impl Directory {
                 (None, _) => unknown.push(name),
             }
         }
-        let unknown = (!unknown.is_empty()).then_some(Refusal::UnknownNames(unknown));
-        let ambiguous = (!ambiguous.is_empty()).then_some(Refusal::AmbiguousNames(ambiguous));
+        let unknown = (!unknown.is_empty()).then_some(RefusedChange::UnknownNames(unknown));
+        let ambiguous = (!ambiguous.is_empty()).then_some(RefusedChange::AmbiguousNames(ambiguous));
         (holders, unknown.into_iter().chain(ambiguous).collect())
     }
 
@@ -389,7 +373,7 @@ impl Directory {
     }
 
     /// Finds the groups in a list of names.
-    fn known_groups(&self, names: &str) -> Result<Vec<String>, Refusal> {
+    fn known_groups(&self, names: &str) -> Result<Vec<String>, RefusedChange> {
         let mut groups: Vec<String> = Vec::new();
         // Every user belongs to `all` anyway.
         for name in split(names).filter(|name| name != ALL).map(|name| name::lower_case(&name)) {
@@ -398,16 +382,21 @@ impl Directory {
             }
         }
         let unknown: Vec<_> = groups.iter().filter(|name| !self.groups.contains_key(*name)).cloned().collect();
-        if unknown.is_empty() { Ok(groups) } else { Err(Refusal::UnknownGroups(unknown)) }
+        if unknown.is_empty() { Ok(groups) } else { Err(RefusedChange::UnknownGroups(unknown)) }
     }
 
-    fn new_role(&self, groups: Option<String>, options: Vec<(String, String)>) -> Result<Role, Refusal> {
+    fn new_role(&self, groups: Option<String>, options: Vec<(String, String)>) -> Result<Role, RefusedChange> {
         let groups = self.known_groups(&groups.unwrap_or_default())?;
         Ok(Role { groups, options, grants: Grants::default() })
     }
 
     /// Applies a change to a user or group. This also sorts the options by name.
-    fn altered(&self, role: &Role, groups: Option<String>, options: Vec<(String, String)>) -> Result<Role, Refusal> {
+    fn altered(
+        &self,
+        role: &Role,
+        groups: Option<String>,
+        options: Vec<(String, String)>,
+    ) -> Result<Role, RefusedChange> {
         let groups = match groups {
             Some(names) => self.known_groups(&names)?,
             None => role.groups.clone(),
@@ -418,21 +407,21 @@ impl Directory {
 }
 
 /// Checks the name of a new user or group, and puts it into lower case.
-fn new_name<T>(name: &str, existing: &BTreeMap<String, T>) -> Result<String, Refusal> {
+fn new_name<T>(name: &str, existing: &BTreeMap<String, T>) -> Result<String, RefusedChange> {
     let name = name::lower_case(name);
     name::check(&name)?;
-    if existing.contains_key(&name) { Err(Refusal::NameInUse) } else { Ok(name) }
+    if existing.contains_key(&name) { Err(RefusedChange::NameInUse) } else { Ok(name) }
 }
 
 /// Refuses `all` as the name of a user or group that is to be changed. As in Riak, this is only the text in lower case;
 /// in capitals the name is unknown.
-fn existing(name: &str) -> Result<&str, Refusal> {
-    if name == ALL { Err(Refusal::ReservedName) } else { Ok(name) }
+fn existing(name: &str) -> Result<&str, RefusedChange> {
+    if name == ALL { Err(RefusedChange::ReservedName) } else { Ok(name) }
 }
 
 /// Parses the names of permissions, separated by commas.
-fn named_permissions(names: &str) -> Result<Permissions, Refusal> {
-    let permission = |name: String| Permission::named(&name).ok_or(Refusal::UnknownPermission(name));
+fn named_permissions(names: &str) -> Result<Permissions, RefusedChange> {
+    let permission = |name: String| Permission::named(&name).ok_or(RefusedChange::UnknownPermission(name));
     let permissions: Permissions = split(names).map(permission).collect::<Result<_, _>>()?;
-    if permissions.is_empty() { Err(Refusal::Nothing("permissions")) } else { Ok(permissions) }
+    if permissions.is_empty() { Err(RefusedChange::Nothing("permissions")) } else { Ok(permissions) }
 }

@@ -2,10 +2,11 @@
 //! gets pauses.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::HeaderMap;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
@@ -86,7 +87,7 @@ impl Logins {
         self.log_in_request(credentials, &HeaderMap::new()).await
     }
 
-    /// Does the same for a request whose headers may name the client of a proxy.
+    /// Logs in a request whose headers may name the client of a proxy.
     pub(crate) async fn log_in_request(&self, credentials: Credentials, headers: &HeaderMap) -> Option<Access> {
         let forwarded = self.proxies().forwarded(credentials.peer, headers);
         let access = self.let_in(credentials, forwarded).await;
@@ -145,11 +146,7 @@ impl Logins {
     }
 
     fn recall(&self, credentials: &Credentials, forwarded: &Forwarded) -> Option<Access> {
-        self.remembered().get(&self.0.security.directory(), credentials, forwarded)
-    }
-
-    fn remembered(&self) -> MutexGuard<'_, Remembered> {
-        self.0.remembered.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.remembered.lock().get(&self.0.security.directory(), credentials, forwarded)
     }
 
     /// Checks an attempt whose turn has come. This may hash a password.
@@ -160,7 +157,7 @@ impl Logins {
         let (security, directory) = (&self.0.security, self.0.security.directory());
         let identity = credentials.verify(forwarded, &directory, security.algorithm())?;
         let access = Access::of(&credentials.user, identity, security.clone());
-        self.remembered().add(&directory, credentials, forwarded, access.clone());
+        self.0.remembered.lock().add(&directory, credentials, forwarded, access.clone());
         Ok(access)
     }
 }
@@ -178,10 +175,10 @@ mod tests {
     use zeroize::Zeroizing;
 
     use super::super::throttle::WINDOW;
-    use super::super::{Algorithm, Audit, Directory, Names, Refusal, RoleChange, Source};
+    use super::super::{Algorithm, Audit, Directory, Names, RefusedChange, RoleChange, Source};
     use super::*;
     use crate::domain::dot::ActorId;
-    use crate::store::memory::MemoryStore;
+    use crate::tests::SlowStore;
 
     impl Logins {
         fn remembers(&self, credentials: &Credentials) -> bool {
@@ -189,14 +186,14 @@ mod tests {
         }
     }
 
-    async fn change(security: &Security, change: impl Fn(&mut Directory) -> Result<(), Refusal> + Send) {
+    async fn change(security: &Security, change: impl Fn(&mut Directory) -> Result<(), RefusedChange> + Send) {
         let audit = Audit { by: "a test".to_owned(), command: "a change".to_owned() };
         security.change(audit, change).await.unwrap();
     }
 
     /// The user `bob` with the password `secret`, and three failures a minute.
     async fn logins() -> Logins {
-        let store = Arc::new(MemoryStore::new(ActorId(1)));
+        let store = Arc::new(SlowStore::new(ActorId(1)));
         let security = Security::load(store, Algorithm::Pbkdf2 { iterations: 1 }, crate::security::TlsSupport::Mutual)
             .await
             .unwrap();

@@ -42,7 +42,7 @@ pub(crate) use password::PasswordError;
 pub use password::{Algorithm, PasswordHash};
 pub(crate) use permission::{Permission, Permissions};
 pub(crate) use proxies::TrustedProxies;
-pub(crate) use refusal::Refusal;
+pub(crate) use refusal::RefusedChange;
 use rights::Rights;
 pub(crate) use rights::{Denied, Place};
 pub(crate) use stored::SecurityError;

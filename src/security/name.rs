@@ -1,6 +1,6 @@
 //! Names of users and groups.
 
-use super::Refusal;
+use super::RefusedChange;
 use crate::domain::latin_1;
 
 /// Names that users and groups may not have, because they have a meaning in commands.
@@ -16,14 +16,14 @@ pub(crate) fn lower_case(name: &str) -> String {
 }
 
 /// Checks the name of a new user or group. The name must be in lower case.
-pub(super) fn check(name: &str) -> Result<(), Refusal> {
+pub(super) fn check(name: &str) -> Result<(), RefusedChange> {
     if RESERVED.contains(&name) {
-        return Err(Refusal::ReservedName);
+        return Err(RefusedChange::ReservedName);
     }
     // In a grant, a name with such a prefix would stand for another one.
     let is_prefixed = PREFIXES.iter().any(|prefix| name.starts_with(prefix));
     if name.is_empty() || is_prefixed || !name.chars().all(is_legal) {
-        return Err(Refusal::IllegalName);
+        return Err(RefusedChange::IllegalName);
     }
     Ok(())
 }
@@ -47,10 +47,10 @@ mod tests {
             assert_eq!(check(name), Ok(()), "{name}");
         }
         for name in ["", " ", "a,b", "a:b", "a?", "a\u{7f}", "a°", "a\nb", "user/bob", "group/"] {
-            assert_eq!(check(name), Err(Refusal::IllegalName), "{name:?}");
+            assert_eq!(check(name), Err(RefusedChange::IllegalName), "{name:?}");
         }
         for name in RESERVED {
-            assert_eq!(check(name), Err(Refusal::ReservedName), "{name}");
+            assert_eq!(check(name), Err(RefusedChange::ReservedName), "{name}");
         }
     }
 }

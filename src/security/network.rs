@@ -1,19 +1,17 @@
 //! The networks of sources, such as `10.0.0.0/8`.
 
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 use std::str::FromStr;
 
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 /// A network: an address with the number of its leading bits that count. The other bits are zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct Network {
-    address: IpAddr,
-    mask_bits: u8,
-}
+pub struct Network(IpNet);
 
 /// A text is not a valid network.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -24,37 +22,29 @@ pub struct NetworkError(String);
 const MAPPED_BITS: u8 = 96;
 
 impl Network {
-    pub(crate) fn new(address: IpAddr, mask_bits: u8) -> Option<Self> {
-        let address = match address {
-            IpAddr::V4(address) => {
-                let host_bits = 32_u32.checked_sub(mask_bits.into())?;
-                let mask = u32::MAX.checked_shl(host_bits).unwrap_or(0);
-                IpAddr::V4(Ipv4Addr::from_bits(address.to_bits() & mask))
-            }
-            IpAddr::V6(address) => {
-                let host_bits = 128_u32.checked_sub(mask_bits.into())?;
-                let mask = u128::MAX.checked_shl(host_bits).unwrap_or(0);
-                IpAddr::V6(Ipv6Addr::from_bits(address.to_bits() & mask))
-            }
-        };
-        Some(Self { address, mask_bits })
+    fn new(address: IpAddr, mask_bits: u8) -> Option<Self> {
+        IpNet::new(address, mask_bits).ok().map(Self::from)
     }
 
     /// The length of the mask.
     pub fn mask_bits(self) -> u8 {
-        self.mask_bits
+        self.0.prefix_len()
     }
 
     /// The number of matching leading bits if the network contains the address. An IPv4 address also matches in its
     /// IPv6 form, but lies in no other IPv6 network.
     pub fn matched_bits(self, peer: IpAddr) -> Option<u8> {
-        let peer = peer.to_canonical();
-        let network = match self.address.to_canonical() {
-            address if self.address == address => self,
-            address => Self { address, mask_bits: self.mask_bits.checked_sub(MAPPED_BITS)? },
+        let network = match self.0.addr().to_canonical() {
+            address if self.0.addr() == address => self,
+            address => Self::new(address, self.mask_bits().checked_sub(MAPPED_BITS)?)?,
         };
-        let is_same_family = network.address.is_ipv4() == peer.is_ipv4();
-        (is_same_family && Self::new(peer, network.mask_bits) == Some(network)).then_some(network.mask_bits)
+        network.0.contains(&peer.to_canonical()).then_some(network.mask_bits())
+    }
+}
+
+impl From<IpNet> for Network {
+    fn from(network: IpNet) -> Self {
+        Self(network.trunc())
     }
 }
 
@@ -75,7 +65,7 @@ impl FromStr for Network {
 
 impl fmt::Display for Network {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.address, self.mask_bits)
+        self.0.fmt(f)
     }
 }
 

@@ -4,7 +4,7 @@ use thiserror::Error;
 
 /// A change was refused. Nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum Refusal {
+pub enum RefusedChange {
     /// The name has a meaning in commands.
     #[error("This name is reserved for system use")]
     ReservedName,
@@ -46,9 +46,9 @@ pub enum Refusal {
     PasswordOfGroup,
     /// Several errors, one per line.
     #[error("{}", lines(.0))]
-    Several(Vec<Refusal>),
+    Several(Vec<RefusedChange>),
 }
 
-fn lines(refusals: &[Refusal]) -> String {
+fn lines(refusals: &[RefusedChange]) -> String {
     refusals.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
 }

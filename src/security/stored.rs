@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::sync::{Mutex, watch};
@@ -13,8 +14,8 @@ use tokio::time::{sleep, timeout_at};
 use zeroize::Zeroizing;
 
 use super::password::SALT_BYTES;
-use super::{Algorithm, Directory, PasswordError, PasswordHash, Refusal, Rights, TlsSupport};
-use crate::store::{Backoff, Records, SECURITY_RECORD, SharedRecords, StoreBase};
+use super::{Algorithm, Directory, PasswordError, PasswordHash, RefusedChange, Rights, TlsSupport};
+use crate::store::{Backoff, RecordStore, Records, SECURITY_RECORD, SharedRecords};
 use crate::support::receipt::{Receipt, StoreError};
 use crate::support::telemetry::task;
 
@@ -35,7 +36,7 @@ const RELOAD_PAUSE: Duration = Duration::from_secs(1);
 pub enum SecurityError {
     /// The change breaks rules.
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Refused(#[from] RefusedChange),
     /// The record would be too large.
     #[error(
         "the combined size of all users, groups, security sources and grants exceeds the limit of {RECORD_BYTES_MAX} \
@@ -51,6 +52,12 @@ pub enum SecurityError {
     /// The system has no random numbers.
     #[error("cannot generate random numbers: {0}")]
     Random(getrandom::Error),
+    /// The outcome of the change is unknown.
+    #[error(
+        "the change may or may not have been applied, because the database did not respond in time: check the current \
+         settings before you repeat it"
+    )]
+    InDoubt,
     /// The store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -62,7 +69,7 @@ pub struct Security(Arc<Inner>);
 
 struct Inner {
     /// `None` for a draft.
-    store: Option<Arc<dyn StoreBase>>,
+    store: Option<Arc<dyn RecordStore>>,
     algorithm: Algorithm,
     tls: TlsSupport,
     is_new: bool,
@@ -106,24 +113,31 @@ struct Record<T> {
     directory: T,
 }
 
-type Change<'a> = Box<dyn Fn(&mut Directory) -> Result<(), Refusal> + Send + 'a>;
+type Change<'a> = Box<dyn Fn(&mut Directory) -> Result<(), RefusedChange> + Send + 'a>;
 
 impl Security {
     /// Reads the directory of a store. New passwords will be hashed with `algorithm`.
-    pub async fn load(store: Arc<dyn StoreBase>, algorithm: Algorithm, tls: TlsSupport) -> Result<Self, SecurityError> {
+    pub async fn load(
+        store: Arc<dyn RecordStore>,
+        algorithm: Algorithm,
+        tls: TlsSupport,
+    ) -> Result<Self, SecurityError> {
         // This comes before the read, so that no change is missed.
         let changes = store.record_changes();
         let (version, found) = read(&*store).await?;
         let is_new = found.is_none();
         let security = Self::new(Some(store), algorithm, tls, is_new, Arc::new(found.unwrap_or_default()), version);
-        if let Some(changes) = changes {
-            task::spawn("the security settings reload task", follow(changes, Arc::downgrade(&security.0)));
-        }
+        task::spawn("the security settings reload task", follow(changes, Arc::downgrade(&security.0)));
         Ok(security)
     }
 
+    /// A [draft](Self::draft) without users.
+    pub(crate) fn empty_draft(algorithm: Algorithm, tls: TlsSupport) -> Self {
+        Self::new(None, algorithm, tls, true, Arc::default(), 0)
+    }
+
     fn new(
-        store: Option<Arc<dyn StoreBase>>,
+        store: Option<Arc<dyn RecordStore>>,
         algorithm: Algorithm,
         tls: TlsSupport,
         is_new: bool,
@@ -182,13 +196,13 @@ impl Security {
     /// The current rights of a user. `None` if there is no such user.
     pub(super) fn rights(&self, user: &str) -> Option<Arc<Rights>> {
         let current = self.0.current();
-        let known = current.rights.read().unwrap_or_else(PoisonError::into_inner).get(user).cloned();
+        let known = current.rights.read().get(user).cloned();
         if known.is_some() {
             return known;
         }
         let rights = Arc::new(Rights::of(user, &current.directory)?);
         // There is at most one entry for each user.
-        current.rights.write().unwrap_or_else(PoisonError::into_inner).insert(user.to_owned(), rights.clone());
+        current.rights.write().insert(user.to_owned(), rights.clone());
         Some(rights)
     }
 
@@ -201,7 +215,7 @@ impl Security {
     pub async fn change(
         &self,
         audit: Audit,
-        change: impl Fn(&mut Directory) -> Result<(), Refusal> + Send,
+        change: impl Fn(&mut Directory) -> Result<(), RefusedChange> + Send,
     ) -> Result<(), SecurityError> {
         self.change_here(audit, Box::new(change)).await?;
         if let Some(records) = self.0.shared_records() {
@@ -245,9 +259,7 @@ impl Security {
             // This task ends early only if the server stops.
             match writing.await.unwrap_or(Err(StoreError::Closed)) {
                 Err(StoreError::Overtaken) => backoff.wait().await?,
-                Err(StoreError::Unanswered { .. } | StoreError::Overloaded) => {
-                    return Err(StoreError::ChangeInDoubt.into());
-                }
+                Err(StoreError::Unanswered { .. } | StoreError::Overloaded) => return Err(SecurityError::InDoubt),
                 written => return Ok(written?),
             }
             self.0.reload().await?;
@@ -291,19 +303,19 @@ impl Security {
 
 impl Inner {
     fn current(&self) -> Arc<Current> {
-        self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.current.read().clone()
     }
 
     fn replace(&self, directory: Directory) {
         let (is_enabled, current) = (directory.enabled, Arc::new(Current::new(Arc::new(directory))));
-        *self.current.write().unwrap_or_else(PoisonError::into_inner) = current;
+        *self.current.write() = current;
         self.is_enabled.store(is_enabled, Ordering::Release);
     }
 
     /// Returns the version of the records afterwards.
     async fn write(&self, record: Bytes) -> Result<u64, StoreError> {
         let Some(store) = &self.store else { return Ok(0) };
-        let _entered = store.abilities().enter()?;
+        let _entered = store.fence().enter()?;
         let since = self.version.load(Ordering::Relaxed);
         let mut receipt = Receipt::default();
         let version = store.put_record(Bytes::from_static(RECORD), Some(record), Some(since), &mut receipt).await?;
@@ -312,11 +324,11 @@ impl Inner {
     }
 
     fn shared_records(&self) -> Option<&dyn SharedRecords> {
-        self.store.as_ref()?.abilities().shared_records
+        self.store.as_ref()?.mode().shared_records()
     }
 
     fn is_known(&self) -> bool {
-        self.store.as_ref().is_none_or(|store| store.knows_records())
+        self.store.as_ref().is_none_or(|store| store.mode().knows_records())
     }
 
     /// Reads the changes of other servers.
@@ -324,7 +336,7 @@ impl Inner {
         self.reload_to(u64::MAX).await
     }
 
-    /// Does the same, unless the directory shows a version of the records already.
+    /// Reloads the directory, unless it already shows the `wanted` version of the records.
     async fn reload_to(&self, wanted: u64) -> Result<(), SecurityError> {
         let Some(store) = &self.store else { return Ok(()) };
         let _changing = self.changing.lock().await;
@@ -360,7 +372,7 @@ async fn follow(mut changes: watch::Receiver<u64>, security: Weak<Inner>) {
 }
 
 /// The directory in a store, if it has one, and the version of its records.
-async fn read(store: &dyn StoreBase) -> Result<(u64, Option<Directory>), SecurityError> {
+async fn read(store: &dyn RecordStore) -> Result<(u64, Option<Directory>), SecurityError> {
     let Records { version, records } = store.records().await?;
     let record = records.iter().find(|(key, _)| key == RECORD);
     Ok((version, record.map(|(_, record)| decode(record)).transpose()?))
@@ -400,9 +412,9 @@ mod tests {
     use super::super::{Names, Resource, RoleChange, Source};
     use super::*;
     use crate::domain::dot::ActorId;
-    use crate::store::memory::MemoryStore;
+    use crate::tests::SlowStore;
 
-    async fn load(store: &Arc<MemoryStore>) -> Result<Security, SecurityError> {
+    async fn load(store: &Arc<SlowStore>) -> Result<Security, SecurityError> {
         Security::load(store.clone(), Algorithm::Pbkdf2 { iterations: 1 }, crate::security::TlsSupport::Mutual).await
     }
 
@@ -410,11 +422,11 @@ mod tests {
         Audit { by: "a test".to_owned(), command: "a change".to_owned() }
     }
 
-    fn store() -> Arc<MemoryStore> {
-        Arc::new(MemoryStore::new(ActorId(1)))
+    fn store() -> Arc<SlowStore> {
+        Arc::new(SlowStore::new(ActorId(1)))
     }
 
-    fn add_user(name: &'static str) -> impl Fn(&mut Directory) -> Result<(), Refusal> {
+    fn add_user(name: &'static str) -> impl Fn(&mut Directory) -> Result<(), RefusedChange> {
         move |directory| directory.add_user(name, RoleChange::default())
     }
 
@@ -467,7 +479,7 @@ mod tests {
         one.change(audit(), add_user("bob")).await.unwrap();
         other.change(audit(), add_user("eve")).await.unwrap();
         let refused = one.change(audit(), add_user("eve")).await.unwrap_err();
-        assert!(matches!(refused, SecurityError::Refused(Refusal::NameInUse)), "{refused}");
+        assert!(matches!(refused, SecurityError::Refused(RefusedChange::NameInUse)), "{refused}");
         assert_eq!(one.directory(), other.directory());
         assert_eq!(load(&store).await.unwrap().directory(), one.directory());
     }

@@ -1,4 +1,4 @@
-//! The ability to note which objects of a bucket are written, for [its feed](crate::domain::feed).
+//! The part of a store that notes which objects of a bucket are written, for [its feed](crate::domain::feed).
 //!
 //! An entry is only a key and the kind of its write. A read of its object after the entry was read shows that write, or a later state.
 
@@ -18,9 +18,6 @@ pub(crate) trait ChangeLog: Sync {
     /// From now on, each write to these buckets has an entry, which is durable if the write is. The same holds for
     /// the [expiry queue](super::expiry_queue) and its rules.
     fn set_feeds(&self, feeds: Arc<Feeds>);
-
-    /// Whether a server writes that makes no entries.
-    fn has_old_writers(&self) -> StoreFuture<'_, bool>;
 
     /// The longest time from the beginning of a write until its entry can be read.
     fn delay(&self) -> Duration;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use super::abilities::{DatacenterStatus, Scan};
+use super::{DatacenterStatus, Scan};
 use crate::support::telemetry::health::Notice;
 use crate::support::telemetry::measure::Measure;
 use crate::support::telemetry::metrics;

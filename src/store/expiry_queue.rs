@@ -1,4 +1,4 @@
-//! The ability to keep the names of objects that can expire, ordered by time
+//! The part of a store that keeps the names of objects that can expire, ordered by time
 //! (`docs/internals/expiry-design.md#the-expiry-queue`).
 //!
 //! A store adds the [entry that a write needs](crate::domain::expiry_rules::Policy::entry_for) by itself. That entry is
@@ -29,11 +29,6 @@ pub(crate) trait ExpiryQueue: Sync {
 
     /// Returns `None` if another server is responsible for rebuilds.
     fn rebuild_state(&self) -> StoreFuture<'_, Option<RebuildState>>;
-
-    /// Whether a server that ignores deadlines had a lease when the queue was last read.
-    fn has_old_server(&self) -> bool {
-        false
-    }
 }
 
 #[derive(Default)]

@@ -30,8 +30,11 @@ impl FenceReason {
 }
 
 /// Every write for a client or in the background must [enter](Self::enter) first. The writes of an archive do not.
+///
+/// The default fence must never be closed. It does not count writes, which saves them two atomic operations.
 #[derive(Default)]
 pub(crate) struct Fence {
+    can_close: bool,
     is_closed: AtomicBool,
     writing: AtomicUsize,
     cause: watch::Sender<Option<FenceReason>>,
@@ -39,11 +42,11 @@ pub(crate) struct Fence {
 }
 
 /// A write that has passed the fence.
-pub(crate) struct Entered<'a>(&'a AtomicUsize);
+pub(crate) struct Entered<'a>(Option<&'a AtomicUsize>);
 
 impl Fence {
     pub(crate) fn new(allows_stale_reads: bool) -> Self {
-        Self { allows_stale_reads, ..Self::default() }
+        Self { can_close: true, allows_stale_reads, ..Self::default() }
     }
 
     /// Front ends call this before they serve a client, which could otherwise miss its own writes to the primary.
@@ -61,9 +64,12 @@ impl Fence {
     /// # Errors
     /// While it is closed.
     pub(crate) fn enter(&self) -> Result<Entered<'_>, StoreError> {
+        if !self.can_close {
+            return Ok(Entered(None));
+        }
         // So either this sees that the fence is closed, or `drain` sees this write.
         self.writing.fetch_add(1, Ordering::SeqCst);
-        let entered = Entered(&self.writing);
+        let entered = Entered(Some(&self.writing));
         match self.is_closed.load(Ordering::SeqCst).then(|| self.cause()).flatten() {
             Some(cause) => Err(cause.error()),
             None => Ok(entered),
@@ -106,6 +112,6 @@ impl Fence {
 
 impl Drop for Entered<'_> {
     fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::SeqCst);
+        self.0.inspect(|writing| _ = writing.fetch_sub(1, Ordering::SeqCst));
     }
 }

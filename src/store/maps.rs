@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{StoreBase, StoreFuture};
+use super::{RecordStore, StoreFuture};
 use crate::domain::atomix::{Digest, MapEntry, MapKey, Numbers, Partition, Partitions};
 use crate::support::receipt::Receipt;
 
@@ -22,17 +22,14 @@ pub(crate) use crate::domain::atomix::{Change, KeyPage, PageLimits};
 /// - An entry replaces the stored one if its digest is greater. Otherwise it is ignored. So the same delta may be
 ///   applied twice.
 /// - The changes of a partition are read in the order of their positions. Each key appears once, at its last change.
-pub trait MapStore: StoreBase {
+pub trait MapStore: RecordStore {
+    /// Whether writes count as durable before they are on disk. Until then a power failure may take them.
+    fn answers_before_sync(&self) -> bool;
+
     /// All partitions that have ever been written, in order.
-    ///
-    /// # Errors
-    /// When they cannot be read.
     fn map_partitions<'a>(&'a self, receipt: &'a mut Receipt) -> StoreFuture<'a, Vec<PartitionState>>;
 
     /// The stored entry of a key. A removed key has one too.
-    ///
-    /// # Errors
-    /// When it cannot be read.
     fn map_entry<'a>(
         &'a self,
         partition: Partition,
@@ -48,9 +45,6 @@ pub trait MapStore: StoreBase {
 
     /// The changes of a partition after a position, in their order. The result has as many as the limits allow, and at
     /// least one if there is any.
-    ///
-    /// # Errors
-    /// When they cannot be read.
     fn map_changes<'a>(
         &'a self,
         partition: Partition,
@@ -61,9 +55,6 @@ pub trait MapStore: StoreBase {
 
     /// Keys of a partition, with the removed ones, in the store's own order. The result has as many as the limits
     /// allow. For the first page `after` is empty, and for each later one it is the `next` of the page before.
-    ///
-    /// # Errors
-    /// When they cannot be read.
     fn map_keys<'a>(
         &'a self,
         partition: Partition,
@@ -74,9 +65,6 @@ pub trait MapStore: StoreBase {
 
     /// Up to `limit` keys that were removed before a time, the oldest first. The time is the `written_ms` of their
     /// deltas.
-    ///
-    /// # Errors
-    /// When they cannot be read.
     fn map_tombstones(
         &self,
         partition: Partition,
@@ -88,7 +76,6 @@ pub trait MapStore: StoreBase {
 /// One or several mutations of a partition that are committed together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MapDelta {
-    /// The partition.
     pub partition: Partition,
     /// The number of partitions. It decides in which partition a key is, so it must stay the same.
     pub partitions: Partitions,
@@ -114,7 +101,6 @@ impl MapDelta {
 /// A removed key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tombstone {
-    /// The key.
     pub key: MapKey,
     /// The digest of the removal.
     pub digest: Digest,

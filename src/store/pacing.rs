@@ -68,7 +68,7 @@ impl Pacer {
         self.begun = Instant::now();
     }
 
-    /// The same for a task.
+    /// Rests without blocking the thread.
     pub(crate) async fn rest(&mut self, slack: f64) {
         match self.end_piece(slack) {
             Duration::ZERO => tokio::task::yield_now().await,

@@ -8,11 +8,9 @@ pub(crate) type PartitionEntry = (Partition, MapKey, MapEntry);
 /// The stored state of a partition, without its keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionState {
-    /// The partition.
     pub partition: Partition,
     /// The number of partitions at its last write.
     pub partitions: Partitions,
-    /// Its numbers.
     pub numbers: Numbers,
     /// The number of its keys, with the removed ones.
     pub keys: u64,

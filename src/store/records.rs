@@ -1,11 +1,47 @@
-//! The names of all records, and which of them a dump has. A name that ends with `/` begins the names of several.
+//! The part of a store that keeps records, their names, and which of them a dump has. A name that ends with `/` is the
+//! prefix of several records.
 
 use bytes::Bytes;
 use serde::Deserialize;
+use tokio::sync::watch;
 
+use super::{Control, StoreFuture};
 use crate::domain::atomix::PartitionSet;
 use crate::domain::expiry_rules::RULE_RECORDS;
-use crate::support::receipt::StoreError;
+use crate::support::receipt::{Receipt, StoreError};
+
+pub trait RecordStore: Control {
+    /// All records. They are small named values, such as bucket types and properties. They are not objects.
+    fn records(&self) -> StoreFuture<'_, Records>;
+
+    /// Writes a record, or removes it, and returns the version of the records afterwards.
+    ///
+    /// With `since`, the write takes place only if no record was changed after that version, and it raises the version.
+    /// Without `since`, it always takes place, and the version stays. This is for records that only one server uses.
+    ///
+    /// # Errors
+    /// [`StoreError::Overtaken`] when another change came before.
+    fn put_record<'a>(
+        &'a self,
+        key: Bytes,
+        value: Option<Bytes>,
+        since: Option<u64>,
+        receipt: &'a mut Receipt,
+    ) -> StoreFuture<'a, u64>;
+
+    /// Receives the version of the records whenever they may have a change that its writer does not know of: one of
+    /// another server, or one whose outcome was unknown.
+    fn record_changes(&self) -> watch::Receiver<u64>;
+}
+
+/// All records of a store at one moment.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Records {
+    /// The version. It rises with every change that names a version.
+    pub version: u64,
+    /// The records: names and values.
+    pub records: Vec<(Bytes, Bytes)>,
+}
 
 // These belong to the data.
 /// Bucket types.

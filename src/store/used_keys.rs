@@ -1,11 +1,11 @@
-//! The ability to keep [idempotency keys](crate::domain::idempotency), and to commit one together with a write.
+//! The part of a store that keeps [idempotency keys](crate::domain::idempotency), and commits them with their writes.
 
 use std::time::Duration;
 
 use super::{Demand, Resolve, StoreFuture};
 use crate::domain::idempotency::{KeyId, UsedKey};
 use crate::domain::key::ObjectName;
-use crate::domain::refusal::Refusal;
+use crate::domain::refusal::FinalRefusal;
 use crate::domain::selection::Selection;
 use crate::support::receipt::Receipt;
 
@@ -31,7 +31,7 @@ pub(crate) struct KeyedWrite<'a> {
 }
 
 impl KeyedWrite<'_> {
-    pub(crate) fn stored_fingerprint(&self, refusal: Option<Refusal>) -> u64 {
+    pub(crate) fn stored_fingerprint(&self, refusal: Option<FinalRefusal>) -> u64 {
         refusal.map_or(self.fingerprint, |refusal| refusal.fingerprint(self.fingerprint))
     }
 }
@@ -74,7 +74,7 @@ pub(crate) trait UsedKeys: Sync {
 
 /// The right to use a key once. If it is dropped unused, the key is free again.
 pub(crate) trait Attempt: Send {
-    /// Does the same as [`Store::update`](super::Store::update). The key is committed exactly if a delta is.
+    /// Does the same as [`Objects::update`](super::Objects::update). The key is committed exactly if a delta is.
     fn update<'a>(
         &'a mut self,
         selections: Vec<Selection>,
@@ -84,5 +84,5 @@ pub(crate) trait Attempt: Send {
     ) -> StoreFuture<'a, ()>;
 
     /// Commits the key of a request that has ended without a delta. A refusal replaces the request's fingerprint.
-    fn commit_alone<'a>(&'a mut self, refusal: Option<Refusal>, receipt: &'a mut Receipt) -> StoreFuture<'a, ()>;
+    fn commit_alone<'a>(&'a mut self, refusal: Option<FinalRefusal>, receipt: &'a mut Receipt) -> StoreFuture<'a, ()>;
 }

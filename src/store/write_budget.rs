@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use tokio::time::error::Elapsed;
 use tokio::time::{self, Duration, Instant};
 
-use crate::support::telemetry::health::RESUMES_BY_ITSELF;
+use crate::support::telemetry::health::Outage;
 use crate::support::telemetry::tally;
 
 /// Writes are stalled if a writer had to wait, and for this long nobody has got a permit and nothing has come free.
@@ -181,13 +181,11 @@ impl WriteBudget {
     }
 
     /// Says so if writes are stalled. It stays so when the writers give up.
-    pub(crate) fn stall(&self) -> Option<String> {
+    pub(crate) fn stall(&self) -> Option<Outage> {
         let since_us = self.0.stuck_since_us.load(Ordering::Relaxed);
         let stuck = Duration::from_micros(self.now_us().saturating_sub(since_us));
-        (since_us != 0 && stuck >= STALLED_AFTER && self.is_half_used()).then(|| {
-            let cause = "writes are stalled because the write buffer is full";
-            format!("{cause}; after the next flush, the server {RESUMES_BY_ITSELF}")
-        })
+        (since_us != 0 && stuck >= STALLED_AFTER && self.is_half_used())
+            .then(|| Outage::temporary("writes are stalled because the write buffer is full", "after the next flush"))
     }
 
     /// Whether clients are short of room, or soon may be. Background work then [holds back](super::pacing).

@@ -1,8 +1,9 @@
 //! Tells background work whether this process is serving requests. If it is not, the work need not rest.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// The process is idle after this time without a request.
 const IDLE_AFTER: Duration = Duration::from_millis(250);
@@ -19,7 +20,7 @@ pub(crate) fn note_request() {
 }
 
 pub(crate) fn is_idle() -> bool {
-    let mut noticed_at = NOTICED_AT.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut noticed_at = NOTICED_AT.lock();
     if HAS_NEW_REQUEST.swap(false, Ordering::Relaxed) {
         *noticed_at = Some(Instant::now());
     }

@@ -8,6 +8,7 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Chain, Cursor, Read};
 use std::path::Path;
 
+use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
 use zeroize::Zeroizing;
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
@@ -15,11 +16,11 @@ const PIECE_BYTES: usize = 64 * 1024;
 
 /// Reads a file. See [`read_from`].
 pub(crate) fn read(path: &Path) -> io::Result<String> {
-    read_from(BufReader::new(File::open(path)?))
+    read_from(File::open(path)?)
 }
 
 /// Reads all of a text, such as `stdin().lock()` or a slice of bytes. Each line of the result ends with `\n`.
-pub(crate) fn read_from(input: impl BufRead) -> io::Result<String> {
+pub(crate) fn read_from(input: impl Read) -> io::Result<String> {
     Lines::new(input, usize::MAX)?.map(|line| Ok(line? + "\n")).collect()
 }
 
@@ -41,13 +42,16 @@ pub(crate) fn secret_warning(path: &Path, secret: &str) -> Option<String> {
     })
 }
 
+/// Decodes the first bytes of a text, which were read ahead, and then the rest.
+type Decoder<R> = DecodeReaderBytes<Chain<Cursor<Vec<u8>>, R>, Vec<u8>>;
+
 /// The lines of a text, without their ends. Only one line is in memory at a time.
 ///
-/// A line that is too long or no text gives an error of the kind `InvalidData`. The next line can still be read.
+/// A line that is too long or is not text gives an error of the kind `InvalidData`. The next line can still be read.
 pub(crate) struct Lines<R> {
-    input: Chain<Cursor<Vec<u8>>, R>,
-    /// Makes a code unit of two bytes, if the text is UTF-16.
-    utf16: Option<fn([u8; 2]) -> u16>,
+    input: BufReader<Decoder<R>>,
+    /// The decoder replaces broken UTF-16 with U+FFFD, so such a text must not contain that character.
+    is_utf16: bool,
     line_bytes_max: usize,
     number: u64,
     /// Whether the last line ended with CR, so that an LF may belong to it.
@@ -56,19 +60,17 @@ pub(crate) struct Lines<R> {
     is_in_line: bool,
 }
 
-impl<R: BufRead> Lines<R> {
-    /// Detects the encoding. UTF-16 needs no byte order mark if its first character is ASCII.
+impl<R: Read> Lines<R> {
+    /// The text is UTF-8, unless it begins with the byte order mark of UTF-16.
     pub(crate) fn new(mut input: R, line_bytes_max: usize) -> io::Result<Self> {
         let mut start = Vec::new();
-        input.by_ref().take(2).read_to_end(&mut start)?;
-        let utf16: Option<fn([u8; 2]) -> u16> = match start[..] {
-            [0, 0] => return Err(invalid(1, NO_TEXT)),
-            [0xff, 0xfe] | [_, 0] => Some(u16::from_le_bytes),
-            [0xfe, 0xff] | [0, _] => Some(u16::from_be_bytes),
-            _ => None,
-        };
-        let input = Cursor::new(start).chain(input);
-        Ok(Self { input, utf16, line_bytes_max, number: 0, is_after_cr: false, is_in_line: false })
+        let length = input.by_ref().take(3).read_to_end(&mut start)?;
+        let is_utf16 = matches!(start[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
+        // The decoder does not recognize a mark that nothing follows.
+        start.retain(|_| !is_utf16 || length > 2);
+        let input =
+            BufReader::new(DecodeReaderBytesBuilder::new().utf8_passthru(true).build(Cursor::new(start).chain(input)));
+        Ok(Self { input, is_utf16, line_bytes_max, number: 0, is_after_cr: false, is_in_line: false })
     }
 
     /// The next line, which may be invalid UTF-8. This is for formats that ignore comments in any encoding.
@@ -97,16 +99,15 @@ impl<R: BufRead> Lines<R> {
         self.number += u64::from(is_start);
         let (mut part, end) = loop {
             let is_after_cr = self.is_after_cr;
-            let (part, end) = match self.utf16 {
-                Some(unit) => self.read_utf16(unit, bytes_max)?,
-                None => self.read_utf8(bytes_max)?,
-            };
+            let (part, end) = self.read_part(bytes_max)?;
             (self.is_after_cr, self.is_in_line) = (end == End::Line(b'\r'), end == End::Piece);
-            let part = part.map_err(|reason| invalid(self.number, reason))?;
             if !(is_after_cr && part.is_empty() && end == End::Line(b'\n')) {
                 break (part, end);
             }
         };
+        if self.is_utf16 && memchr::memmem::find(&part, "\u{fffd}".as_bytes()).is_some() {
+            return Err(invalid(self.number, "is not valid UTF-16: save the file as UTF-8"));
+        }
         // Where files were joined, each has its own mark.
         if is_start && part.starts_with(BYTE_ORDER_MARK) {
             part.drain(..BYTE_ORDER_MARK.len());
@@ -114,48 +115,28 @@ impl<R: BufRead> Lines<R> {
         Ok((!is_start || end != End::Input || !part.is_empty()).then_some((part, end != End::Piece)))
     }
 
-    fn read_utf8(&mut self, bytes_max: usize) -> io::Result<RawPart> {
+    fn read_part(&mut self, bytes_max: usize) -> io::Result<(Vec<u8>, End)> {
         let mut part = Vec::new();
         loop {
             let buffer = match self.input.fill_buf() {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 buffer => buffer?,
             };
-            let Some(&first) = buffer.first() else { return Ok((Ok(part), End::Input)) };
+            let Some(&first) = buffer.first() else { return Ok((part, End::Input)) };
             if matches!(first, b'\n' | b'\r') {
                 self.input.consume(1);
-                return Ok((Ok(part), End::Line(first)));
+                return Ok((part, End::Line(first)));
             }
             // A character has at most three bytes that continue it.
             let excess = part.len().saturating_sub(bytes_max);
             if excess > 3 || (excess > 0 && first & 0xc0 != 0x80) {
-                return Ok((Ok(part), End::Piece));
+                return Ok((part, End::Piece));
             }
             let wanted = &buffer[..buffer.len().min(bytes_max.saturating_sub(part.len()).max(1))];
             let length = memchr::memchr2(b'\n', b'\r', wanted).unwrap_or(wanted.len());
             part.extend_from_slice(&wanted[..length]);
             self.input.consume(length);
         }
-    }
-
-    fn read_utf16(&mut self, unit: fn([u8; 2]) -> u16, units_max: usize) -> io::Result<RawPart> {
-        const BROKEN: &str = "is not valid UTF-16: save the file as UTF-8";
-        let (mut units, mut bytes) = (Zeroizing::new(Vec::new()), self.input.by_ref().bytes());
-        let end = loop {
-            let Some(first) = bytes.next().transpose()? else { break End::Input };
-            let Some(second) = bytes.next().transpose()? else { return Ok((Err(BROKEN), End::Input)) };
-            let unit = match unit([first, second]) {
-                0x0a => break End::Line(b'\n'),
-                0x0d => break End::Line(b'\r'),
-                unit => unit,
-            };
-            units.push(unit);
-            // The first half of a surrogate pair stays with the second.
-            if units.len().saturating_sub(units_max) > usize::from(matches!(unit, 0xd800..0xdc00)) {
-                break End::Piece;
-            }
-        };
-        Ok((String::from_utf16(&units).map(String::into_bytes).or(Err(BROKEN)), end))
     }
 
     fn text(&self, bytes: Vec<u8>) -> io::Result<String> {
@@ -166,7 +147,7 @@ impl<R: BufRead> Lines<R> {
     }
 }
 
-impl<R: BufRead> Iterator for Lines<R> {
+impl<R: Read> Iterator for Lines<R> {
     type Item = io::Result<String>;
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -174,9 +155,7 @@ impl<R: BufRead> Iterator for Lines<R> {
     }
 }
 
-/// The bytes of a part of a line, or why they cannot be decoded, and what has ended the part.
-type RawPart = (Result<Vec<u8>, &'static str>, End);
-
+/// What has ended a part of a line.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum End {
     /// A CR or an LF.
@@ -197,7 +176,8 @@ mod tests {
     use super::*;
 
     fn encodings(text: &str) -> [Vec<u8>; 3] {
-        let utf16 = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
+        let marked = "\u{feff}".to_owned() + text.strip_prefix('\u{feff}').unwrap_or(text);
+        let utf16 = |bytes: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(bytes).collect();
         [text.into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)]
     }
 
@@ -249,8 +229,9 @@ mod tests {
         assert_eq!(lines(b"a\n\xe9\nb", 9), ["a", "line 2 is not UTF-8: save the file as UTF-8", "b"]);
         let broken = |line| format!("line {line} is not valid UTF-16: save the file as UTF-8");
         assert_eq!(lines(b"\xff\xfe\0\xd8\r\0\n\0a\0\n\0b", 9), [broken(1), "a".into(), broken(3)]);
-        for utf32 in [b"\xff\xfe\0\0a\0\0\0", b"\0\0\xfe\xff\0\0\0a"] {
-            assert!(read_from(&utf32[..]).unwrap_err().to_string().starts_with("line 1 has a zero byte"));
+        // UTF-32, and UTF-16 without a byte order mark.
+        for other in [&b"\xff\xfe\0\0a\0\0\0"[..], b"\0\0\xfe\xff\0\0\0a", b"a\0\n\0", b"\0a\0\n"] {
+            assert!(read_from(other).unwrap_err().to_string().starts_with("line 1 has a zero byte"));
         }
     }
 }

@@ -2,9 +2,11 @@
 //!
 //! A clock's *origin* is its time minus that of the monotonic clock. The origin changes only when the clock is set.
 
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::telemetry::clock::passed;
 use super::telemetry::health::Notice;
@@ -96,7 +98,7 @@ pub(crate) fn state() -> String {
 pub(crate) fn resume(state: Option<&str>, is_same_boot: bool, last_use: Option<Duration>) {
     let saved = state.and_then(|state| Saved::parse(state, is_same_boot));
     let Some(resumed) = Jumps::resume(saved, last_use, Reading::take()) else { return };
-    *JUMPS.lock().unwrap_or_else(PoisonError::into_inner) = resumed;
+    *JUMPS.lock() = resumed;
     let lead = observe().lead();
     if !lead.is_zero() {
         tracing::info!(by = %shown(lead),
@@ -130,7 +132,7 @@ pub(crate) fn notice() -> Option<Notice> {
 
 #[cold]
 fn observe() -> MutexGuard<'static, Jumps> {
-    let mut jumps = JUMPS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut jumps = JUMPS.lock();
     // The caller may have been paused between the two clocks of its own reading.
     jumps.observe(Reading::take());
     HAS_LEAD.store(!jumps.lead().is_zero(), Ordering::Relaxed);

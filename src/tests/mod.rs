@@ -3,7 +3,7 @@
 
 pub(crate) mod cassandra_sim;
 mod kv_model;
-mod model;
+pub(crate) mod model;
 mod plain_writes;
 mod size;
 mod store;
@@ -20,6 +20,7 @@ mod wait;
 #[path = "../../tests/support/workbench.rs"]
 mod workbench;
 
+pub(crate) use self::store::slow::SlowStore;
 use self::wait::wait_until;
 use crate::support::test_sizes::sized;
 

@@ -24,7 +24,7 @@ const READERS: usize = 4;
 
 /// A server, as clients see it.
 #[derive(Clone, Default)]
-struct Door {
+struct Endpoint {
     /// `None` while it gets no new requests.
     address: Option<SocketAddr>,
     /// It rises with each server that has this place. A connection to an earlier one is of no use.
@@ -37,7 +37,7 @@ pub struct Load {
     pub calls: Mutex<Vec<Call>>,
     /// Whether clients work without a pause.
     pub hurries: AtomicBool,
-    doors: Mutex<Vec<Door>>,
+    endpoints: Mutex<Vec<Endpoint>>,
     /// No more clients wait for one server, so that one which is silent does not hold up all of them.
     waiting_max: usize,
     /// The number of writes of each shape and lane. A lane is a series of objects, which are filled one after the other.
@@ -51,12 +51,12 @@ pub struct Load {
 impl Load {
     /// Starts the clients. The keys of their objects begin with `name`.
     pub fn start(name: String, servers: &[SocketAddr], clients: usize) -> Arc<Load> {
-        let doors = servers.iter().map(|address| Door { address: Some(*address), ..Door::default() });
+        let endpoints = servers.iter().map(|address| Endpoint { address: Some(*address), ..Endpoint::default() });
         let load = Arc::new(Load {
             objects: Objects(name),
             calls: Mutex::default(),
             hurries: AtomicBool::new(false),
-            doors: Mutex::new(doors.collect()),
+            endpoints: Mutex::new(endpoints.collect()),
             waiting_max: (clients * 2 / 5).max(READERS),
             written: Mutex::default(),
             moment: AtomicU64::new(0),
@@ -93,12 +93,12 @@ impl Load {
 
     /// Sends requests to a server that has started, or with `None` no further ones.
     pub fn direct(&self, server: usize, address: Option<SocketAddr>) {
-        let door = &mut self.doors.lock().unwrap()[server];
-        (door.address, door.generation) = (address, door.generation + 1);
+        let endpoint = &mut self.endpoints.lock().unwrap()[server];
+        (endpoint.address, endpoint.generation) = (address, endpoint.generation + 1);
     }
 
     pub fn is_idle(&self, server: usize) -> bool {
-        self.doors.lock().unwrap()[server].waiting == 0
+        self.endpoints.lock().unwrap()[server].waiting == 0
     }
 
     /// A write that was not made before.
@@ -191,9 +191,9 @@ impl Client<'_> {
 
     /// Sends a request to any server, and adds it to the history. Returns the reply, unless that is an error.
     pub fn call(&mut self, request: &Request, act: impl FnOnce(Option<&Reply>) -> Act) -> Option<Reply> {
-        let (server, door) = self.enter()?;
+        let (server, endpoint) = self.enter()?;
         let began = self.load.now();
-        let answer = self.exchange(server, &door, request);
+        let answer = self.exchange(server, &endpoint, request);
         let ended = self.load.now();
         let (outcome, reply) = match answer {
             Ok(Reply::Error(error)) => {
@@ -209,23 +209,24 @@ impl Client<'_> {
         };
         let call = Call { act: act(reply.as_ref()), outcome, server, began, ended };
         self.load.calls.lock().unwrap().push(call);
-        self.load.doors.lock().unwrap()[server].waiting -= 1;
+        self.load.endpoints.lock().unwrap()[server].waiting -= 1;
         reply
     }
 
     /// Chooses a server, if one has room.
-    fn enter(&self) -> Option<(usize, Door)> {
-        let mut doors = self.load.doors.lock().unwrap();
-        let has_room = |server: &usize| doors[*server].address.is_some() && doors[*server].waiting < self.waiting_max;
-        let server = fastrand::choice(Vec::from_iter((0..doors.len()).filter(has_room)))?;
-        doors[server].waiting += 1;
-        Some((server, doors[server].clone()))
+    fn enter(&self) -> Option<(usize, Endpoint)> {
+        let mut endpoints = self.load.endpoints.lock().unwrap();
+        let has_room =
+            |server: &usize| endpoints[*server].address.is_some() && endpoints[*server].waiting < self.waiting_max;
+        let server = fastrand::choice(Vec::from_iter((0..endpoints.len()).filter(has_room)))?;
+        endpoints[server].waiting += 1;
+        Some((server, endpoints[server].clone()))
     }
 
-    fn exchange(&mut self, server: usize, door: &Door, request: &Request) -> io::Result<Reply> {
-        let mut stream = match self.connections.remove(&(server, door.generation)) {
+    fn exchange(&mut self, server: usize, endpoint: &Endpoint, request: &Request) -> io::Result<Reply> {
+        let mut stream = match self.connections.remove(&(server, endpoint.generation)) {
             Some(stream) => stream,
-            None => TcpStream::connect(door.address.unwrap())?,
+            None => TcpStream::connect(endpoint.address.unwrap())?,
         };
         stream.set_read_timeout(Some(PATIENCE))?;
         stream.write_all(&frame(request.code().number(), &request.encode()))?;
@@ -233,7 +234,7 @@ impl Client<'_> {
         stream.read_exact(&mut header)?;
         let mut payload = vec![0; u32::from_be_bytes(header[..4].try_into().unwrap()) as usize - 1];
         stream.read_exact(&mut payload)?;
-        self.connections.insert((server, door.generation), stream);
+        self.connections.insert((server, endpoint.generation), stream);
         Ok(Reply::decode(header[4], payload.into()).unwrap())
     }
 }

@@ -14,6 +14,8 @@ targets=${*:-$(basename -s .rs targets/*.rs)}
 programs=$(./build.sh)
 # The threads of the server have this stack, so recursion must not need more.
 ulimit -s 2048
+# Some targets create a store for each input.
+export TMPDIR=${TMPDIR:-/dev/shm}
 total=0
 for target in $targets; do
     found=$FUZZ_DIR/corpus/$target broken=$FUZZ_DIR/broken/$target log=$FUZZ_DIR/$target.log

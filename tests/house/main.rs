@@ -1,8 +1,8 @@
-//! Checks rules of this repository: which modules import which, their layers, what they re-export, circles between them,
+//! Checks rules of this repository: which modules import which, their layers, what they re-export, cycles between them,
 //! their first lines, and documents that repeat parts of the code.
 
-mod circles;
 mod commands;
+mod cycles;
 mod documents;
 mod folders;
 mod generated;
@@ -30,37 +30,37 @@ fn table(file: &str, head: &str) -> Vec<(String, BTreeSet<String>)> {
 }
 
 #[test]
-fn rooms_import_what_the_table_says_and_nothing_else() {
+fn components_import_what_the_table_says_and_nothing_else() {
     let mut found: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for module in library().values() {
         let paths = module.mentions.iter().filter_map(|mention| module.resolve(&mention.path));
-        let others = paths.filter_map(|path| path.first().cloned()).filter(|room| room != module.room());
-        found.entry(module.room().to_owned()).or_default().extend(others);
+        let others = paths.filter_map(|path| path.first().cloned()).filter(|component| component != module.component());
+        found.entry(module.component().to_owned()).or_default().extend(others);
     }
     let of_program = PROGRAM.iter().flat_map(|path| files(path.as_ref(), "rs")).flat_map(|file| module(file).mentions);
-    let rooms =
+    let components =
         of_program.filter(|mention| mention.path[0] == "ombak").filter_map(|mention| mention.path.get(1).cloned());
-    found.insert("main".to_owned(), rooms.collect());
+    found.insert("main".to_owned(), components.collect());
     assert_eq!(found, BTreeMap::from_iter(table(IMPORTS, "| module | imports |")));
 }
 
 #[test]
-fn rooms_hand_on_of_others_what_the_table_says_and_nothing_else() {
+fn components_re_export_what_the_table_says_and_nothing_else() {
     let mut found: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for module in library().values() {
         let handed_on = module.mentions.iter().filter(|mention| mention.kind == Kind::ReExport);
         let paths = handed_on.filter_map(|mention| module.resolve(&mention.path));
-        let names = paths.filter(|path| path[0] != module.room()).map(|path| path[path.len() - 1].clone());
+        let names = paths.filter(|path| path[0] != module.component()).map(|path| path[path.len() - 1].clone());
         let names: BTreeSet<_> = names.collect();
         if !names.is_empty() {
-            found.entry(module.room().to_owned()).or_default().extend(names);
+            found.entry(module.component().to_owned()).or_default().extend(names);
         }
     }
     assert_eq!(found, BTreeMap::from_iter(table(IMPORTS, "| module | re-exports |")));
 }
 
 #[test]
-fn rooms_open_with_what_they_do_and_must_not_know() {
+fn components_begin_with_what_they_do_and_must_not_know() {
     for module in library().values().filter(|module| module.place.len() == 1 && module.file.ends_with("mod.rs")) {
         let text = read(&module.file);
         let header: Vec<_> = text.lines().take_while(|line| line.starts_with("//!")).collect();
@@ -102,8 +102,8 @@ fn errors_have_types_below_the_commands() {
     let library = library();
     let is_untyped = |tokens: &[String]| tokens == ["Box", "<", "dyn", "Error", ">"];
     let using = library.values().filter(|module| module.tokens.windows(5).any(is_untyped));
-    let rooms: BTreeSet<_> = using.map(|module| module.room()).collect();
-    assert_eq!(rooms, ["maintenance", "program"].into());
+    let components: BTreeSet<_> = using.map(|module| module.component()).collect();
+    assert_eq!(components, ["maintenance", "program"].into());
 }
 
 fn mentioned(text: &str) -> Vec<(Kind, String)> {

@@ -25,7 +25,7 @@ fn ungrouped(path: &[String]) -> Vec<String> {
 /// A source file, without the code that is compiled only for tests. Tests may use anything.
 pub struct Module {
     pub file: PathBuf,
-    /// The path of the module, with the room first: `service`, `kv`, `get`.
+    /// The path of the module, with the component first: `service`, `kv`, `get`.
     pub place: Vec<String>,
     pub tokens: Vec<String>,
     pub mentions: Vec<Mention>,
@@ -49,7 +49,7 @@ pub enum Kind {
 }
 
 impl Module {
-    pub fn room(&self) -> &str {
+    pub fn component(&self) -> &str {
         &self.place[0]
     }
 

@@ -6,18 +6,17 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
 
+use crate::in_process::temporary_store;
 use ombak::internals::config::Config;
 use ombak::internals::control::{
     Admin, BucketTypeEntry, BucketTypeState, ControlError, ControlReply, ControlRequest, ControlServer,
     LINE_SIZE_BYTES_MAX, MapAdmin, SOCKET_NAME, StandbyFeeder, StandbyProgress, StandbyRequest, send,
 };
-use ombak::internals::domain::dot::ActorId;
 use ombak::internals::engine::atomix::Maps;
 use ombak::internals::engine::{Engine, EngineOptions};
 use ombak::internals::riak::PropsProblem;
 use ombak::internals::security::{Algorithm, Security};
 use ombak::internals::server::options::{engine_options, map_options};
-use ombak::internals::store::memory::MemoryStore;
 use ombak::internals::telemetry::report::Report;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
@@ -46,10 +45,10 @@ impl StandbyFeeder for ShortFeed {
     }
 }
 
-/// Serves a store in memory that has no bucket types but `default`.
+/// Serves a temporary store that has no bucket types but `default`.
 async fn start(data_dir: &Path) -> (JoinHandle<()>, CancellationToken) {
     let config = Config::default();
-    let store = Arc::new(MemoryStore::new(ActorId(1)));
+    let store = temporary_store();
     let options = EngineOptions { create_default_types: false, ..engine_options(&config) };
     let engine = Engine::start(store.clone(), options).await.unwrap();
     let security =
@@ -57,7 +56,16 @@ async fn start(data_dir: &Path) -> (JoinHandle<()>, CancellationToken) {
     let maps = Maps::start(store, map_options(&config)).await.unwrap();
     let maps = Some(MapAdmin { maps, standbys: Box::new(ShortFeed) });
     let (node_name, started) = ("n".into(), Instant::now());
-    let admin = Admin { engine, maps, security, node_name, started, listeners: Vec::new(), report: Report::default() };
+    let admin = Admin {
+        engine,
+        maps,
+        security,
+        node_name,
+        started,
+        listeners: Vec::new(),
+        report: Report::default(),
+        test_key: None.into(),
+    };
     let shutdown = CancellationToken::new();
     let served = ControlServer::bind(data_dir).unwrap().serve(Arc::new(admin), shutdown.clone());
     (tokio::spawn(served), shutdown)

@@ -4,7 +4,7 @@ use std::net::TcpStream;
 
 use ombak::server::TestServer;
 
-use crate::support::{Connection, http_get, ombak, text};
+use crate::support::{Connection, http_get, ombak, text, wait_until};
 
 fn command(server: &TestServer, line: &str) -> Result<String, String> {
     let mut command = ombak();
@@ -31,6 +31,25 @@ async fn two_servers_run_side_by_side_in_an_async_test_and_leave_nothing_behind(
     client.expect_end();
     assert!(!data_dir.exists());
     assert_eq!(counter(&other).0, 404);
+}
+
+#[test]
+fn a_server_reports_only_its_own_connections() {
+    let [full, idle] = [(); 2].map(|()| TestServer::start("connections_max = 1").unwrap());
+    let mut client = Connection::open(full.pbc_address());
+    client.expect_alive();
+    let _waiting = TcpStream::connect(full.pbc_address()).unwrap();
+    let is_at_limit = |server: &TestServer| {
+        let status = ombak().arg("--data-dir").arg(server.data_dir()).arg("status").output().unwrap();
+        text(&status.stdout).contains("1 from 127.0.0.1")
+    };
+    wait_until("the limit is reported", || is_at_limit(&full));
+    assert!(!is_at_limit(&idle));
+    let connections = |server| {
+        let sample: serde_json::Value = serde_json::from_str(&command(server, "top --json").unwrap()).unwrap();
+        sample["connections"].as_u64()
+    };
+    assert_eq!([connections(&full), connections(&idle)], [Some(1), Some(0)]);
 }
 
 #[test]

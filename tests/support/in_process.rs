@@ -22,9 +22,8 @@ use ombak::internals::security::{
 };
 use ombak::internals::service::{Service, ServiceOptions};
 use ombak::internals::session::{self, SessionOptions};
-use ombak::internals::store::StoreBase;
+use ombak::internals::store::Control;
 use ombak::internals::store::embedded::{Disk, EmbeddedOptions, EmbeddedStore};
-use ombak::internals::store::memory::MemoryStore;
 use ombak::internals::telemetry::measure::Value;
 use ombak::internals::tls::Entrance;
 use tokio::runtime::{Builder, Runtime};
@@ -191,9 +190,19 @@ impl Drop for InProcess {
     }
 }
 
-/// A service with a store in memory.
+/// An empty store, whose directory is deleted when the test's thread ends.
+pub fn temporary_store() -> Arc<EmbeddedStore> {
+    thread_local!(static DIRS: Mutex<Vec<tempfile::TempDir>> = Mutex::default());
+    let dir = tempfile::tempdir().unwrap();
+    let options =
+        EmbeddedOptions { log_file_size_bytes: 1 << 20, ..EmbeddedOptions::new(dir.path().join("data"), ActorId(7)) };
+    DIRS.with(|dirs| dirs.lock().unwrap().push(dir));
+    Arc::new(EmbeddedStore::open(options).unwrap())
+}
+
+/// A service with a temporary store.
 pub async fn service(config: &Config) -> Service {
-    let engine = Engine::start(Arc::new(MemoryStore::new(ActorId(7))), engine_options(config)).await.unwrap();
+    let engine = Engine::start(temporary_store(), engine_options(config)).await.unwrap();
     Service::new(engine, service_options(config))
 }
 
@@ -201,13 +210,8 @@ pub async fn service(config: &Config) -> Service {
 /// permissions.
 pub async fn guarded_service(config: &Config) -> Service {
     let algorithm = Algorithm::Pbkdf2 { iterations: 1 };
-    let security = Security::load(
-        Arc::new(MemoryStore::new(ActorId(7))),
-        algorithm,
-        ombak::internals::security::TlsSupport::Mutual,
-    )
-    .await
-    .unwrap();
+    let security =
+        Security::load(temporary_store(), algorithm, ombak::internals::security::TlsSupport::Mutual).await.unwrap();
     let password = Some(security.hash("secret".to_owned().into()).await.unwrap());
     let source = Source { method: "password".to_owned(), options: vec![] };
     let change = |directory: &mut Directory| {

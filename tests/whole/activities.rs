@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use crate::clients::{Door, Outcome, atomix, cli, pbc, python, riak_http, v1};
+use crate::clients::{Interface, Outcome, atomix, cli, pbc, python, riak_http, v1};
 use crate::conductor::End;
 use crate::disk;
 use crate::jobs::{
@@ -27,7 +27,7 @@ pub struct Activity {
 
 pub enum Role {
     Writers(Vec<Family>),
-    Door(Door),
+    Interface(Interface),
     Job(Job),
     /// A job that needs a disk which can be filled.
     Disk(Job),
@@ -64,7 +64,7 @@ fn job(pause_ms_max: u64, run: fn(&Round, &Place, &mut Rng) -> Outcome) -> Job {
 #[rustfmt::skip]
 pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
     use Rhythm::{Both, Steady};
-    use Role::{Disk, Door, End as Ending, Job, Writers};
+    use Role::{Disk, Interface, End as Ending, Job, Writers};
     let entry = |name, role, uses| Activity { name, role, uses };
     let (small, maps) = (|| Shape::Object(1..=4000), |name, writers| family(name, Shape::NestedMap, writers, scaled(100, 3000)));
     let seldom = scaled(8000, 30_000);
@@ -102,9 +102,9 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
             Family { bucket_type: TIMED, rhythm: Both, ..family("expiring", small(), 1, scaled(500, 20_000)) },
         ]), ""),
 
-        entry("http", Door(riak_http::DOOR), "route object, route data type"),
-        entry("v1", Door(v1::DOOR), "GET KEY, PUT KEY, POST KEY, DELETE KEY"),
-        entry("commands", Door(cli::DOOR),
+        entry("http", Interface(riak_http::INTERFACE), "route object, route data type"),
+        entry("v1", Interface(v1::INTERFACE), "GET KEY, PUT KEY, POST KEY, DELETE KEY"),
+        entry("commands", Interface(cli::INTERFACE),
             "ombak get, ombak put, ombak del, ombak fetch, ombak update, ombak map get, ombak map put, ombak map remove"),
 
         entry("listings", Job(job(1000, queries::list)),

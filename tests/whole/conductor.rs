@@ -55,7 +55,7 @@ pub fn play(activities: &[&'static Activity], length: Option<Duration>, mut rand
                 let ledgers = families.iter().map(|one| (0..one.writers).map(move |number| Ledger::new(one, number)));
                 round.ledgers.extend(ledgers.flatten());
             }
-            Role::Door(door) => round.doors.push(door),
+            Role::Interface(interface) => round.interfaces.push(interface),
             Role::Job(job) | Role::Disk(job) => jobs.push((activity.name, job)),
             Role::End(end) => ends.push(*end),
         }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 
-use crate::clients::{Door, Outcome};
+use crate::clients::{Interface, Outcome};
 use crate::deleted_files::DeletedFiles;
 use crate::disk::Disk;
 use crate::ledger::{Family, Ledger, Rhythm};
@@ -67,7 +67,7 @@ pub struct Round {
     /// In a fixed round, the jobs that have not finished their runs.
     pub jobs_left: AtomicU64,
     pub ledgers: Vec<Ledger>,
-    pub doors: Vec<&'static Door>,
+    pub interfaces: Vec<&'static Interface>,
     /// A directory for copies, which is not on the server's disk.
     pub scratch: PathBuf,
     /// The server's disk, if it can be filled.

@@ -26,7 +26,7 @@ pub struct Worker<'a> {
     random: Rng,
     /// The processes of all servers that it has used.
     servers: HashSet<u32>,
-    /// The connections, by their server and the index of their door. `None` is the family's own.
+    /// The connections, by their server and the index of their interface. `None` is the family's own.
     clients: HashMap<(u32, Option<usize>), Box<dyn Client>>,
     new: VecDeque<u64>,
     /// The keys to read before anything else.
@@ -77,7 +77,7 @@ impl<'a> Worker<'a> {
         new.or_else(|| self.ledger.any_key(&mut self.random).map(|key| key.id))
     }
 
-    /// Uses a connection to a door that can carry the value.
+    /// Uses a connection to an interface that can carry the value.
     fn call<T>(&mut self, place: &Place, key: Key, call: impl FnOnce(&mut dyn Client) -> Outcome<T>) -> Outcome<T> {
         if self.servers.insert(place.pid) {
             self.clients.clear();
@@ -86,14 +86,15 @@ impl<'a> Worker<'a> {
             self.unchecked.sort_unstable();
             self.unchecked.dedup();
         }
-        let (family, doors) = (self.ledger.family, &self.round.doors);
+        let (family, interfaces) = (self.ledger.family, &self.round.interfaces);
         let roams = self.ledger.bucket.ends_with(&format!("-{}", family.writers - 1));
-        let door = Some(self.random.usize(..=doors.len()));
-        let door = door.filter(|&door| roams && doors.get(door).is_some_and(|door| (door.carries)(key)));
-        let connect: Connect = door.map_or(family.connect, |door| doors[door].connect);
-        let mut client = self.clients.remove(&(place.pid, door)).map_or_else(|| connect(place), Ok)?;
+        let interface = Some(self.random.usize(..=interfaces.len()));
+        let interface = interface
+            .filter(|&interface| roams && interfaces.get(interface).is_some_and(|interface| (interface.carries)(key)));
+        let connect: Connect = interface.map_or(family.connect, |interface| interfaces[interface].connect);
+        let mut client = self.clients.remove(&(place.pid, interface)).map_or_else(|| connect(place), Ok)?;
         let answer = call(&mut *client)?;
-        self.clients.insert((place.pid, door), client);
+        self.clients.insert((place.pid, interface), client);
         Ok(answer)
     }
 

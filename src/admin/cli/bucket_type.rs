@@ -9,7 +9,7 @@ use clap::Subcommand;
 use super::call::call;
 use super::outcome::FAILED;
 use super::props::{read_props, server_warning};
-use super::{CliError, Outcome};
+use super::{CliError, CliOutcome};
 use crate::admin::control::{self, BucketTypeEntry, BucketTypeState, ControlReply, ControlRequest, PropsProblem};
 use crate::domain::printable::line;
 
@@ -64,7 +64,7 @@ pub(crate) enum BucketTypeCommand {
     },
 }
 
-pub(crate) async fn run(command: &BucketTypeCommand, data_dir: &Path) -> Result<Outcome, CliError> {
+pub(crate) async fn run(command: &BucketTypeCommand, data_dir: &Path) -> Result<CliOutcome, CliError> {
     run_without(command, data_dir, &[]).await
 }
 
@@ -73,7 +73,7 @@ pub(super) async fn run_without(
     command: &BucketTypeCommand,
     data_dir: &Path,
     hidden: &[String],
-) -> Result<Outcome, CliError> {
+) -> Result<CliOutcome, CliError> {
     let mut warning = None;
     let mut read =
         |given: String| read_props(given.as_ref()).inspect(|props| warning = control::unknown_properties(props));
@@ -88,7 +88,7 @@ pub(super) async fn run_without(
             ControlRequest::BucketTypeUpdate { name, props_json: read(props_json)? }
         }
         BucketTypeCommand::Status { name, json: true } => {
-            return Ok(Outcome::json(&call(data_dir, &ControlRequest::TypeProps { name }).await?));
+            return Ok(CliOutcome::json(&call(data_dir, &ControlRequest::TypeProps { name }).await?));
         }
         BucketTypeCommand::Status { name, json: false } => ControlRequest::BucketTypeStatus { name },
         BucketTypeCommand::List { .. } => ControlRequest::BucketTypeList,
@@ -108,12 +108,12 @@ pub(super) async fn run_without(
         return Ok(outcome);
     }
     let warnings = warning.into_iter().chain(server_warning(data_dir, request).await);
-    Ok(Outcome { warning: warnings.reduce(|first, second| format!("{first}; {second}")), ..outcome })
+    Ok(CliOutcome { warning: warnings.reduce(|first, second| format!("{first}; {second}")), ..outcome })
 }
 
-fn print(command: &BucketTypeCommand, reply: ControlReply) -> Result<Outcome, CliError> {
+fn print(command: &BucketTypeCommand, reply: ControlReply) -> Result<CliOutcome, CliError> {
     use BucketTypeCommand as Command;
-    let refused = |text| Ok(Outcome { text, exit_code: FAILED, ..Outcome::default() });
+    let refused = |text| Ok(CliOutcome { text, exit_code: FAILED, ..CliOutcome::default() });
     let lines = |reasons: &[String]| reasons.iter().map(line).collect::<Vec<_>>().join("\n");
     let name = &match command {
         Command::Create { name, .. }
@@ -132,7 +132,7 @@ fn print(command: &BucketTypeCommand, reply: ControlReply) -> Result<Outcome, Cl
                      can no longer be downgraded to a version of Riak prior to 2.0\n"
                 );
             }
-            Ok(Outcome::done(text))
+            Ok(CliOutcome::done(text))
         }
         (Command::Create { .. }, ControlReply::BucketTypeRefused { reasons }) => {
             refused(format!("Error creating bucket type {name}:\n{}\n", lines(&reasons)))
@@ -145,12 +145,12 @@ fn print(command: &BucketTypeCommand, reply: ControlReply) -> Result<Outcome, Cl
                      downgraded to a version of Riak prior to 2.0\n",
                 );
             }
-            Ok(Outcome::done(text))
+            Ok(CliOutcome::done(text))
         }
         (Command::Activate { .. }, ControlReply::BucketTypeStatus { state, .. }) => {
             refused(format!("{}\n", state_line(name, state)))
         }
-        (Command::Update { .. }, ControlReply::BucketTypeUpdated) => Ok(Outcome::done(format!("{name} updated\n"))),
+        (Command::Update { .. }, ControlReply::BucketTypeUpdated) => Ok(CliOutcome::done(format!("{name} updated\n"))),
         (Command::Update { .. }, ControlReply::BucketTypeRefused { reasons }) => {
             refused(format!("Error updating bucket type {name}:\n{}\n", lines(&reasons)))
         }
@@ -166,19 +166,19 @@ fn print(command: &BucketTypeCommand, reply: ControlReply) -> Result<Outcome, Cl
             for (name, value) in props {
                 let _ = writeln!(text, "{}: {}", line(name), line(value));
             }
-            Ok(Outcome::done(text))
+            Ok(CliOutcome::done(text))
         }
         (Command::List { json }, ControlReply::BucketTypeList { mut types }) => {
             types.insert(0, BucketTypeEntry { name: "default".to_owned(), active: true });
             if *json {
-                return Ok(Outcome::json(&serde_json::json!({ "types": types })));
+                return Ok(CliOutcome::json(&serde_json::json!({ "types": types })));
             }
             let mut text = String::new();
             for entry in types {
                 let state = if entry.active { "active" } else { "not active" };
                 let _ = writeln!(text, "{} ({state})", line(entry.name));
             }
-            Ok(Outcome::done(text))
+            Ok(CliOutcome::done(text))
         }
         (_, other) => Err(CliError::of_reply(other)),
     }
@@ -227,7 +227,7 @@ mod tests {
     fn check(command: BucketTypeCommand, reply: ControlReply, text: &str, failed: bool) {
         assert_eq!(
             print(&command, reply).unwrap(),
-            Outcome { text: text.to_owned(), exit_code: failed.into(), ..Outcome::default() }
+            CliOutcome { text: text.to_owned(), exit_code: failed.into(), ..CliOutcome::default() }
         );
     }
 

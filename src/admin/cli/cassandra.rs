@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
 
-use super::Outcome;
+use super::CliOutcome;
 use crate::support::sorting::CollectTree;
 
 /// A command for a cluster.
@@ -90,9 +90,9 @@ pub(crate) struct SlotLine {
 }
 
 /// Prints slots.
-pub(crate) fn print_slots(slots: &[SlotLine], as_json: bool) -> Outcome {
+pub(crate) fn print_slots(slots: &[SlotLine], as_json: bool) -> CliOutcome {
     if as_json {
-        return Outcome::json(&serde_json::json!(slots));
+        return CliOutcome::json(&serde_json::json!(slots));
     }
     let line = |SlotLine { datacenter, slot, state, server, ahead_seconds }: &SlotLine| match *state {
         "free" if *ahead_seconds > 0 => {
@@ -103,15 +103,15 @@ pub(crate) fn print_slots(slots: &[SlotLine], as_json: bool) -> Outcome {
         "unknown" => format!("{datacenter} {slot}: unknown, last seen held by {server}\n"),
         state => format!("{datacenter} {slot}: {state}\n"),
     };
-    Outcome::done(slots.iter().map(line).collect::<String>())
+    CliOutcome::done(slots.iter().map(line).collect::<String>())
 }
 
 /// Prints the counts of a check with their names.
-pub(crate) fn print_check(counts: &[(&str, u64)], as_json: bool) -> Outcome {
+pub(crate) fn print_check(counts: &[(&str, u64)], as_json: bool) -> CliOutcome {
     if as_json {
         let counts: serde_json::Map<_, _> =
             counts.iter().map(|(what, count)| (what.replace(' ', "_"), (*count).into())).collect_tree();
-        return Outcome::json(&counts.into());
+        return CliOutcome::json(&counts.into());
     }
-    Outcome::done(counts.iter().map(|(what, count)| format!("{count} {what}\n")).collect::<String>())
+    CliOutcome::done(counts.iter().map(|(what, count)| format!("{count} {what}\n")).collect::<String>())
 }

@@ -18,7 +18,7 @@ use super::connection::ServerArgs;
 use super::http_client::{Break, HttpClient, PAUSE};
 use super::output::{escaped, warn, write};
 use super::target::BucketArgs;
-use super::{CliError, Outcome};
+use super::{CliError, CliOutcome};
 use crate::admin::config::Settings;
 use crate::api::json::raw::Raw;
 use crate::api::json::url_name::segment;
@@ -68,7 +68,7 @@ pub(crate) struct ChangesArgs {
     server: ServerArgs,
 }
 
-pub(crate) async fn run(args: &ChangesArgs, settings: &Settings) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &ChangesArgs, settings: &Settings) -> Result<CliOutcome, CliError> {
     let (name, server) = (args.bucket.name()?, args.server.http_server(settings).await?);
     let [bucket_type, bucket] = [&name.bucket_type, &name.bucket].map(|name| segment(name));
     let prefix = percent_encode(args.prefix.as_deref().unwrap_or_default().as_bytes(), NON_ALPHANUMERIC);
@@ -79,11 +79,11 @@ pub(crate) async fn run(args: &ChangesArgs, settings: &Settings) -> Result<Outco
     let mut reader = Reader { args, path, since: kept.flatten().or(args.since.clone()), failures: None };
     loop {
         let reason = match HttpClient::with(&server, async |client| reader.print(client).await).await {
-            Ok(()) => return Ok(Outcome::default()),
+            Ok(()) => return Ok(CliOutcome::default()),
             Err(Break::Output(error)) => return Err(error),
             Err(Break::Refused(reason)) => return Err(CliError::failed(reason)),
             Err(Break::Gone(reason)) => {
-                return Ok(Outcome { exit_code: GONE, warning: Some(reason), ..Outcome::default() });
+                return Ok(CliOutcome { exit_code: GONE, warning: Some(reason), ..CliOutcome::default() });
             }
             Err(Break::Lost(reason)) => reason,
         };

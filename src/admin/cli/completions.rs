@@ -3,7 +3,7 @@
 use clap::{Args, Command};
 use clap_complete::Shell;
 
-use super::Outcome;
+use super::CliOutcome;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -16,13 +16,13 @@ pub(crate) struct CompletionsArgs {
 }
 
 impl CompletionsArgs {
-    pub(crate) fn run(&self, program: &Command) -> Outcome {
+    pub(crate) fn run(&self, program: &Command) -> CliOutcome {
         // The generator would offer hidden commands too.
         let shown = program.get_subcommands().filter(|command| !command.is_hide_set()).cloned();
         let mut program =
             Command::new("ombak").version(env!("CARGO_PKG_VERSION")).args(program.get_arguments()).subcommands(shown);
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut program, "ombak", &mut script);
-        Outcome::done(String::from_utf8_lossy(&script))
+        CliOutcome::done(String::from_utf8_lossy(&script))
     }
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::outcome::PROBLEM;
-use super::{CliError, Outcome};
+use super::{CliError, CliOutcome};
 use crate::admin::config::{check_companions, convert_riak_conf};
 use crate::support::text_file;
 
@@ -22,7 +22,7 @@ impl ConvertArgs {
     ///
     /// # Errors
     /// When the file cannot be read, or is no riak.conf, or is overridden by another file.
-    pub(crate) fn run(&self) -> Result<Outcome, CliError> {
+    pub(crate) fn run(&self) -> Result<CliOutcome, CliError> {
         let is_stdin = self.file == Path::new("-");
         let (name, text) = match is_stdin {
             true => ("standard input".into(), text_file::read_from(io::stdin().lock())),
@@ -36,6 +36,6 @@ impl ConvertArgs {
         }
         let exit_code = if converted.is_incomplete { PROBLEM } else { 0 };
         let warning = (!converted.warnings.is_empty()).then(|| converted.warnings.join("\nombak: "));
-        Ok(Outcome { warning, exit_code, ..Outcome::done(converted.toml) })
+        Ok(CliOutcome { warning, exit_code, ..CliOutcome::done(converted.toml) })
     }
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use clap::Args;
 
 use super::target::{Target, parse_context};
-use super::{CliError, Outcome};
+use super::{CliError, CliOutcome};
 use crate::admin::config::Settings;
 use crate::api::pbc::client::RpbDelReq;
 
@@ -25,7 +25,7 @@ pub(crate) struct DelArgs {
     vclock: Option<Bytes>,
 }
 
-pub(crate) async fn run(args: &DelArgs, settings: &Settings) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &DelArgs, settings: &Settings) -> Result<CliOutcome, CliError> {
     let name = args.target.object()?;
     name.check_context("--vclock", args.vclock.as_ref())?;
     let mut client = args.target.connect(settings).await?;
@@ -37,5 +37,5 @@ pub(crate) async fn run(args: &DelArgs, settings: &Settings) -> Result<Outcome, 
         ..RpbDelReq::default()
     };
     client.delete(request).await?;
-    Ok(Outcome::default())
+    Ok(CliOutcome::default())
 }

@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::target::{Target, parse_quorum};
-use super::{CliError, Outcome};
+use super::{CliError, CliOutcome};
 use crate::admin::config::Settings;
 use crate::api::json::Dialect;
 use crate::api::json::indent::indented;
@@ -31,7 +31,7 @@ pub(crate) struct FetchArgs {
     r: Option<u32>,
 }
 
-pub(crate) async fn run(args: &FetchArgs, settings: &Settings) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &FetchArgs, settings: &Settings) -> Result<CliOutcome, CliError> {
     let name = args.target.object()?;
     let mut client = args.target.connect(settings).await?;
     let request = DtFetchReq {
@@ -46,10 +46,10 @@ pub(crate) async fn run(args: &FetchArgs, settings: &Settings) -> Result<Outcome
 }
 
 /// Prints the type, the value and the context.
-pub(super) fn print(reply: DataTypeReply) -> Result<Outcome, CliError> {
+pub(super) fn print(reply: DataTypeReply) -> Result<CliOutcome, CliError> {
     let mut json = JsonValue::new(Kind::Root(reply.data_type), Dialect::Extended, usize::MAX);
     // Without a limit there is always room.
     let _ = reply.value.ok_or(CliError::NotFound)?.write(&mut json);
     let text = json.finish_typed(reply.data_type, reply.context.as_deref());
-    Ok(Outcome::done(indented(&text).map_err(|_| CliError::UnexpectedReply)? + "\n"))
+    Ok(CliOutcome::done(indented(&text).map_err(|_| CliError::UnexpectedReply)? + "\n"))
 }

@@ -9,7 +9,7 @@ use clap::Args;
 use serde_json::{Value as Json, json};
 
 use super::target::{Target, parse_quorum};
-use super::{CliError, Outcome, output};
+use super::{CliError, CliOutcome, output};
 use crate::admin::config::Settings;
 use crate::api::json::content;
 use crate::api::json::value::{base64, bytes};
@@ -44,7 +44,7 @@ pub(crate) struct GetArgs {
     r: Option<u32>,
 }
 
-pub(crate) async fn run(args: &GetArgs, settings: &Settings) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &GetArgs, settings: &Settings) -> Result<CliOutcome, CliError> {
     let name = args.target.object()?;
     let mut client = args.target.connect(settings).await?;
     let request = RpbGetReq {
@@ -64,7 +64,7 @@ pub(crate) async fn run(args: &GetArgs, settings: &Settings) -> Result<Outcome, 
     }
     let siblings = if args.head { Values::LeftOut } else { Values::Shown };
     let warning = reply.content.iter().find_map(data_type_warning);
-    Ok(Outcome { warning, ..Outcome::json(&object(&reply.content, reply.vclock.as_deref(), siblings)) })
+    Ok(CliOutcome { warning, ..CliOutcome::json(&object(&reply.content, reply.vclock.as_deref(), siblings)) })
 }
 
 fn data_type_warning(content: &RpbContent) -> Option<String> {
@@ -72,7 +72,7 @@ fn data_type_warning(content: &RpbContent) -> Option<String> {
     is_data_type.then(|| "this value is an encoded data type: use `ombak fetch` to print the decoded value".to_owned())
 }
 
-fn print_raw(siblings: &[RpbContent], chosen: Option<NonZeroUsize>) -> Result<Outcome, CliError> {
+fn print_raw(siblings: &[RpbContent], chosen: Option<NonZeroUsize>) -> Result<CliOutcome, CliError> {
     let count = siblings.len();
     let index = chosen.map(|number| number.get() - 1).or((count == 1).then_some(0));
     let content = index.and_then(|index| siblings.get(index)).ok_or_else(|| {
@@ -90,9 +90,9 @@ fn print_raw(siblings: &[RpbContent], chosen: Option<NonZeroUsize>) -> Result<Ou
     }
     let warning = data_type_warning(content);
     if std::io::stdout().is_terminal() {
-        return Ok(Outcome { warning, ..Outcome::done(printable::lines(&content.value)) });
+        return Ok(CliOutcome { warning, ..CliOutcome::done(printable::lines(&content.value)) });
     }
-    output::write(&content.value).map(|_| Outcome { warning, ..Outcome::default() })
+    output::write(&content.value).map(|_| CliOutcome { warning, ..CliOutcome::default() })
 }
 
 /// Whether siblings are printed with their values. A reply with only the metadata has empty values.

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::call::call;
 use super::outcome::FAILED;
-use super::{CliError, Outcome};
+use super::{CliError, CliOutcome};
 use crate::admin::control::{ClusterStatus, ControlRequest, GroupStatus};
 
 #[derive(Debug, Subcommand)]
@@ -33,24 +33,24 @@ pub(crate) enum GroupCommand {
     },
 }
 
-pub(super) async fn run(command: &GroupCommand, data_dir: &Path) -> Result<Outcome, CliError> {
+pub(super) async fn run(command: &GroupCommand, data_dir: &Path) -> Result<CliOutcome, CliError> {
     match command {
         GroupCommand::Status { json } => {
             let status: GroupStatus = call(data_dir, &ControlRequest::GroupStatus).await?;
-            let outcome = if *json { Outcome::json(&json!(status)) } else { Outcome::done(table(&status)) };
-            Ok(Outcome { exit_code: if status.problem.is_some() { FAILED } else { 0 }, ..outcome })
+            let outcome = if *json { CliOutcome::json(&json!(status)) } else { CliOutcome::done(table(&status)) };
+            Ok(CliOutcome { exit_code: if status.problem.is_some() { FAILED } else { 0 }, ..outcome })
         }
         GroupCommand::Remove { member } => {
             call::<()>(data_dir, &ControlRequest::GroupRemove { member: member.clone() }).await?;
-            Ok(Outcome::done(format!("{member} is removed\n")))
+            Ok(CliOutcome::done(format!("{member} is removed\n")))
         }
         GroupCommand::Recover { force } => {
             let loss: String = call(data_dir, &ControlRequest::GroupRecover { is_forced: *force }).await?;
             Ok(match force {
-                true => Outcome::done(loss + "Recovery complete: this member is becoming the primary.\n"),
-                false => Outcome {
+                true => CliOutcome::done(loss + "Recovery complete: this member is becoming the primary.\n"),
+                false => CliOutcome {
                     exit_code: FAILED,
-                    ..Outcome::done(loss + "Nothing was changed. Pass --force to perform the recovery.\n")
+                    ..CliOutcome::done(loss + "Nothing was changed. Pass --force to perform the recovery.\n")
                 },
             })
         }

@@ -18,7 +18,7 @@ use super::CliError;
 use super::advice::LOG_IN;
 use super::connection::Server;
 use super::stale::warn_of_stale_data;
-use crate::api::pbc::client::{Protocol, with_timeout};
+use crate::api::pbc::client::{PortKind, with_timeout};
 use crate::support::tls::Protocols;
 
 /// The pause before the next connection.
@@ -127,7 +127,7 @@ impl<'a> HttpClient<'a> {
         };
         if response.is_err() {
             let Server { address, entry, .. } = self.server;
-            let checked = Protocol::Http.check_port(address, entry.tls.clone()).await;
+            let checked = PortKind::Http.check_port(address, entry.tls.clone()).await;
             checked.map_err(|wrong| Break::Refused(format!("cannot connect to {address}: {wrong}")))?;
         }
         if response.as_ref().is_ok_and(|response| response.headers().contains_key("warning")) {

@@ -9,7 +9,7 @@ use clap::{Args, ValueEnum};
 use serde_json::{Value as Json, json};
 
 use super::target::ObjectArgs;
-use super::{CliError, Outcome};
+use super::{CliError, CliOutcome};
 use crate::admin::control::{
     self, ControlReply, ControlRequest, Inspected, InspectedDot, InspectedField, InspectedPart, InspectedState,
     Inspection, Question, WireBytes,
@@ -68,7 +68,7 @@ enum QuestionName {
     State,
 }
 
-pub(crate) async fn run(args: &InspectArgs, data_dir: &Path) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &InspectArgs, data_dir: &Path) -> Result<CliOutcome, CliError> {
     let request = ControlRequest::Inspect { inspection: inspection(args)? };
     args.object.bucket.check_locally(data_dir).await;
     let found = match control::ask(data_dir, &request).await? {
@@ -86,7 +86,7 @@ pub(crate) async fn run(args: &InspectArgs, data_dir: &Path) -> Result<Outcome, 
         }
         Inspected::State(found) => state(&found),
     };
-    Ok(Outcome::json(&json))
+    Ok(CliOutcome::json(&json))
 }
 
 fn inspection(args: &InspectArgs) -> Result<Inspection, CliError> {

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::connection::ServerArgs;
 use super::output::ListPrinter;
 use super::target::BucketArgs;
-use super::{CliError, Outcome};
+use super::{CliError, CliOutcome};
 use crate::admin::config::Settings;
 use crate::api::json::value::bytes;
 use crate::api::pbc::client::{Client, IndexQuery, Listing};
@@ -83,12 +83,12 @@ fn raw(text: &OsString) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
 
-pub(crate) async fn buckets(args: &BucketsArgs, settings: &Settings) -> Result<Outcome, CliError> {
+pub(crate) async fn buckets(args: &BucketsArgs, settings: &Settings) -> Result<CliOutcome, CliError> {
     let client = args.list.server.server(settings).await?.connect_to_any_role().await?;
     print("buckets", Listing::Buckets(raw(&args.bucket_type)), &args.list, client).await
 }
 
-pub(crate) async fn keys(args: &KeysArgs, settings: &Settings) -> Result<Outcome, CliError> {
+pub(crate) async fn keys(args: &KeysArgs, settings: &Settings) -> Result<CliOutcome, CliError> {
     print(
         "keys",
         Listing::Keys(args.bucket.name()?),
@@ -98,7 +98,7 @@ pub(crate) async fn keys(args: &KeysArgs, settings: &Settings) -> Result<Outcome
     .await
 }
 
-pub(crate) async fn index(args: &IndexArgs, settings: &Settings) -> Result<Outcome, CliError> {
+pub(crate) async fn index(args: &IndexArgs, settings: &Settings) -> Result<CliOutcome, CliError> {
     let query = IndexQuery {
         bucket: args.bucket.name()?,
         index: raw(&args.index),
@@ -115,7 +115,7 @@ pub(crate) async fn index(args: &IndexArgs, settings: &Settings) -> Result<Outco
         .await
 }
 
-async fn print(name: &str, listing: Listing, args: &ListArgs, mut client: Client) -> Result<Outcome, CliError> {
+async fn print(name: &str, listing: Listing, args: &ListArgs, mut client: Client) -> Result<CliOutcome, CliError> {
     let mut pages = client.call_stream(&listing.request(args.server.timeout)).await?;
     let mut printer = ListPrinter::new(name, args.json);
     let mut continuation = None;
@@ -130,5 +130,5 @@ async fn print(name: &str, listing: Listing, args: &ListArgs, mut client: Client
         }
     }
     printer.finish(continuation.as_deref())?;
-    Ok(Outcome::default())
+    Ok(CliOutcome::default())
 }

@@ -16,7 +16,7 @@ use super::group::{self, GroupCommand};
 use super::output::{ListPrinter, warn};
 use super::primaries::Primaries;
 use super::target::read_value;
-use super::{CliError, Outcome};
+use super::{CliError, CliOutcome};
 use crate::admin::config::Config;
 use crate::admin::control::{
     self, ControlReply, ControlRequest, MapChange, MapKeyPage, MapPlace, MapValue, StandbyLogin, StandbyPhase,
@@ -24,7 +24,7 @@ use crate::admin::control::{
 };
 use crate::api::grpc::MapClient;
 use crate::api::json::value::bytes;
-use crate::api::pbc::client::Protocol;
+use crate::api::pbc::client::PortKind;
 use crate::domain::atomix::{MapKey, Partition, Versioned};
 use crate::domain::printable;
 use crate::support::tls::{TlsClient, TlsClientFiles};
@@ -176,7 +176,7 @@ pub(crate) struct BackupArgs {
     security: SecurityArgs,
 }
 
-pub(crate) async fn run(command: &MapCommand, config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn run(command: &MapCommand, config: &Config) -> Result<CliOutcome, CliError> {
     match command {
         MapCommand::Get(args) => {
             let [key] = args.map.operands([args.key.as_deref().map(OsStr::new)])?;
@@ -201,7 +201,7 @@ pub(crate) async fn run(command: &MapCommand, config: &Config) -> Result<Outcome
                 printer.flush()
             };
             scan(security, config, print).await?;
-            printer.finish(None).map(|()| Outcome::default())
+            printer.finish(None).map(|()| CliOutcome::default())
         }
         MapCommand::Backup(args) => backup(args, &config.data_dir).await,
         MapCommand::Group(command) => group::run(command, &config.data_dir).await,
@@ -278,7 +278,7 @@ async fn scan(
     }
 }
 
-async fn list(is_json: bool, security: &SecurityArgs, config: &Config) -> Result<Outcome, CliError> {
+async fn list(is_json: bool, security: &SecurityArgs, config: &Config) -> Result<CliOutcome, CliError> {
     let mut counts = BTreeMap::<_, u64>::new();
     let count = |page: Vec<MapPlace>| {
         page.into_iter().for_each(|place| *counts.entry([place.map, place.protocol]).or_default() += 1);
@@ -291,7 +291,7 @@ async fn list(is_json: bool, security: &SecurityArgs, config: &Config) -> Result
         let json = || json!({ "map": map, "protocol": protocol, "keys": keys });
         printer.push(&[map.as_bytes(), protocol.as_bytes(), keys.to_string().as_bytes()], json);
     }
-    printer.finish(None).map(|()| Outcome::default())
+    printer.finish(None).map(|()| CliOutcome::default())
 }
 
 /// The text that [`name`] splits into these parts.
@@ -305,11 +305,11 @@ fn name(text: &str) -> (String, String) {
     (namespace.to_owned(), name.to_owned())
 }
 
-fn print(reply: ControlReply) -> Result<Outcome, CliError> {
+fn print(reply: ControlReply) -> Result<CliOutcome, CliError> {
     match reply {
-        ControlReply::MapPut { version } => Ok(Outcome::json(&json!({ "version": version }))),
+        ControlReply::MapPut { version } => Ok(CliOutcome::json(&json!({ "version": version }))),
         ControlReply::MapValue { value: Some(MapValue { value, version }) } => {
-            Ok(Outcome::json(&json!({ "value": bytes(&value.0), "version": version })))
+            Ok(CliOutcome::json(&json!({ "value": bytes(&value.0), "version": version })))
         }
         ControlReply::MapValue { value: None } => Err(CliError::NotFound),
         other => Err(CliError::of_reply(other)),
@@ -329,7 +329,7 @@ fn standby(args: &BackupArgs) -> Result<StandbyRequest, CliError> {
 }
 
 /// Shows the progress until the copying ends.
-async fn backup(args: &BackupArgs, data_dir: &Path) -> Result<Outcome, CliError> {
+async fn backup(args: &BackupArgs, data_dir: &Path) -> Result<CliOutcome, CliError> {
     let standby = standby(args)?;
     let mut replies = control::send(data_dir, &ControlRequest::MapBackup { standby }).await?;
     let bar = ProgressBar::new(0).with_style(style());
@@ -371,7 +371,7 @@ async fn backup(args: &BackupArgs, data_dir: &Path) -> Result<Outcome, CliError>
         if args.once && progress.phase == StandbyPhase::Following && progress.behind == 0 {
             bar.finish_and_clear();
             let StandbyProgress { acknowledged, .. } = progress;
-            return Ok(Outcome::done(format!("{} has everything: {acknowledged} entries were sent\n", args.to)));
+            return Ok(CliOutcome::done(format!("{} has everything: {acknowledged} entries were sent\n", args.to)));
         }
     }
 }
@@ -381,7 +381,7 @@ async fn check_port(args: &BackupArgs) -> Result<(), CliError> {
     let address = args.to.split_once("://").map_or(&args.to[..], |(_, address)| address).trim_end_matches('/');
     let files = args.security.tls_files().or_else(|| args.to.starts_with("https://").then(TlsClientFiles::default));
     let Ok(tls) = files.as_ref().map(TlsClient::new).transpose() else { return Ok(()) };
-    let checked = Protocol::Grpc.check_port(address, tls).await;
+    let checked = PortKind::Grpc.check_port(address, tls).await;
     checked.map_err(|wrong| CliError::failed(format!("cannot copy to {}: {wrong}", args.to)))
 }
 

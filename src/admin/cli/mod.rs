@@ -54,7 +54,7 @@ pub(crate) use self::cassandra::{CassandraCommand, DatabaseArg, SlotLine, print_
 pub(crate) use self::connection::{SecurityArgs, parse_timeout};
 pub(crate) use self::error::CliError;
 pub(crate) use self::mistaken_type::{BareName, warn_if_type};
-pub(crate) use self::outcome::Outcome;
+pub(crate) use self::outcome::CliOutcome;
 pub(crate) use self::output::ListPrinter;
 pub(crate) use self::output::{escaped, print, warn};
 pub(crate) use self::riak_names::has_riak_name;

@@ -9,7 +9,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::output::{warn, write};
-use super::{CliError, Outcome, parse_bucket, warn_if_type};
+use super::{CliError, CliOutcome, parse_bucket, warn_if_type};
 use crate::admin::control::{ControlError, MonitorReply, RequestFilter, RequestLine, request_monitor};
 use crate::domain::printable;
 
@@ -41,7 +41,7 @@ pub(crate) struct MonitorArgs {
     json: bool,
 }
 
-pub(crate) async fn run(args: &MonitorArgs, data_dir: &Path) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &MonitorArgs, data_dir: &Path) -> Result<CliOutcome, CliError> {
     let bucket = args.bucket.as_deref().map(parse_bucket).transpose()?.map(|name| (name.bucket_type, name.bucket));
     let key_prefix = args.prefix.as_ref().map(|prefix| Bytes::copy_from_slice(prefix.as_bytes()));
     warn_if_type(args.bucket.as_deref(), data_dir).await;
@@ -71,7 +71,7 @@ pub(crate) async fn run(args: &MonitorArgs, data_dir: &Path) -> Result<Outcome, 
             break;
         }
     }
-    Ok(Outcome::default())
+    Ok(CliOutcome::default())
 }
 
 /// What a client has chosen comes last or in quotes, so that it cannot pass for another column.

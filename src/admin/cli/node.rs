@@ -11,7 +11,7 @@ use super::call::{call, result};
 use super::connection::{ServerArgs, parse_timeout};
 use super::outcome::{FAILED, PROBLEM};
 use super::output::warn;
-use super::{CliError, Outcome};
+use super::{CliError, CliOutcome};
 use crate::admin::config::{Config, Settings};
 use crate::admin::control::{self, ControlError, ControlReply, ControlRequest, NodeState};
 use crate::api::pbc::client::ClientError;
@@ -66,37 +66,37 @@ async fn probe(server: &ServerArgs, settings: &Settings) -> Result<Option<NodeSt
     }
 }
 
-pub(crate) async fn ping(args: &PingArgs, settings: &Settings) -> Result<Outcome, CliError> {
+pub(crate) async fn ping(args: &PingArgs, settings: &Settings) -> Result<CliOutcome, CliError> {
     let state = control::with_timeout(args.server.timeout(), probe(&args.server, settings)).await?;
     // Scripts wait for `pong` before they connect.
     if let Some(NodeState { is_starting: true, problem: Some(activity), .. }) = state {
         return Err(CliError::failed(format!("the server is still starting ({activity})")));
     }
-    Ok(Outcome::done("pong\n"))
+    Ok(CliOutcome::done("pong\n"))
 }
 
-pub(crate) async fn test(limit: &TimeoutArgs, config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn test(limit: &TimeoutArgs, config: &Config) -> Result<CliOutcome, CliError> {
     let NodeState { node, .. } = limit.bound(call(&config.data_dir, &ControlRequest::Test)).await?;
-    Ok(Outcome::done(format!("Successfully completed 1 read/write cycle to {node}\n")))
+    Ok(CliOutcome::done(format!("Successfully completed 1 read/write cycle to {node}\n")))
 }
 
-pub(crate) async fn ringready(limit: &TimeoutArgs, config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn ringready(limit: &TimeoutArgs, config: &Config) -> Result<CliOutcome, CliError> {
     let NodeState { node, problem, .. } = limit.bound(call(&config.data_dir, &ControlRequest::Node)).await?;
     Ok(match problem {
-        None => Outcome::done(format!("TRUE All nodes agree on the ring [{node}]\n")),
+        None => CliOutcome::done(format!("TRUE All nodes agree on the ring [{node}]\n")),
         Some(problem) => {
-            Outcome { exit_code: FAILED, ..Outcome::done(format!("FALSE {node} is not ready: {problem}\n")) }
+            CliOutcome { exit_code: FAILED, ..CliOutcome::done(format!("FALSE {node} is not ready: {problem}\n")) }
         }
     })
 }
 
-pub(crate) async fn wait_for_service(args: &WaitArgs, settings: &Settings) -> Result<Outcome, CliError> {
+pub(crate) async fn wait_for_service(args: &WaitArgs, settings: &Settings) -> Result<CliOutcome, CliError> {
     let service = &args.service;
     let waiting = async {
         let mut told = String::new();
         loop {
             let problem = match probe(&args.server, settings).await.map(|state| state?.problem) {
-                Ok(None) => return Ok(Outcome::done(format!("{service} is up\n"))),
+                Ok(None) => return Ok(CliOutcome::done(format!("{service} is up\n"))),
                 Ok(Some(problem)) => problem,
                 Err(error) if is_transient(&error) => error.to_string(),
                 Err(error) => return Err(error),
@@ -126,13 +126,13 @@ fn is_transient(error: &CliError) -> bool {
     }
 }
 
-pub(crate) async fn stop(config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn stop(config: &Config) -> Result<CliOutcome, CliError> {
     let mut replies = control::send(&config.data_dir, &ControlRequest::Stop).await?;
     result::<()>(replies.next_of_kind().await?)?;
     // The connection ends with the server's process.
-    let mut outcome = Outcome::done("ok\n");
+    let mut outcome = CliOutcome::done("ok\n");
     while let Ok(ControlReply::Failed { reason }) = replies.next().await {
-        outcome = Outcome { exit_code: PROBLEM, warning: Some(reason), ..Outcome::default() };
+        outcome = CliOutcome { exit_code: PROBLEM, warning: Some(reason), ..CliOutcome::default() };
     }
     Ok(outcome)
 }

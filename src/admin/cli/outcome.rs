@@ -7,7 +7,7 @@ pub(super) const PROBLEM: u8 = 3;
 
 /// The result of a command.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Outcome {
+pub(crate) struct CliOutcome {
     /// The text for standard output, with a line end after each line.
     pub text: String,
     /// The exit code, which is 0 if all went well.
@@ -16,7 +16,7 @@ pub(crate) struct Outcome {
     pub warning: Option<String>,
 }
 
-impl Outcome {
+impl CliOutcome {
     /// The outcome of a command that has succeeded.
     pub(crate) fn done(text: impl Into<String>) -> Self {
         Self { text: text.into(), ..Self::default() }

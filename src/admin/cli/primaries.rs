@@ -7,9 +7,10 @@ use bytes::Bytes;
 use tokio::time::sleep;
 
 use super::CliError;
+use super::call::call;
 use super::connection::SecurityArgs;
 use crate::admin::config::Config;
-use crate::admin::control::{self, CallReply, ControlRequest, Location, MapPlace, place_of};
+use crate::admin::control::{ControlRequest, Location, MapPlace, place_of};
 use crate::api::grpc::{ClientError, FeedLogin, MapClient};
 use crate::domain::atomix::{MapKey, Partition, Partitions};
 use crate::domain::printable;
@@ -35,11 +36,7 @@ impl From<ClientError> for CliError {
 
 impl<'a> Primaries<'a> {
     pub(super) async fn ask(security: &'a SecurityArgs, config: &'a Config) -> Result<Self, CliError> {
-        let locations = match control::ask(&config.data_dir, &ControlRequest::GroupLocations).await? {
-            CallReply::Done { result } => control::decode_result(result)?,
-            // A server of 0.2.0 does not know the request, and has all partitions.
-            CallReply::Failed { .. } => Vec::new(),
-        };
+        let locations = call(&config.data_dir, &ControlRequest::GroupLocations).await?;
         Ok(Self { locations, security, config })
     }
 
@@ -64,7 +61,7 @@ impl<'a> Primaries<'a> {
         foreign.map(|(location, partition)| Ok((self.client(location)?, partition))).collect()
     }
 
-    /// Runs a call to the primary of a partition. `None` if that has got a successor before it has answered.
+    /// Runs a call to the primary of a partition. Returns `None` if that primary is replaced before it responds.
     pub(super) async fn unless_replaced<T>(&self, partition: Partition, call: impl Future<Output = T>) -> Option<T> {
         let asked = &self.locations[partition.index()].elsewhere;
         let is_replaced =

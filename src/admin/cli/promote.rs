@@ -6,8 +6,8 @@ use clap::Args;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::call::call;
-use super::{CliError, Outcome};
-use crate::admin::control::{ControlRequest, Promoted, explain_unsupported};
+use super::{CliError, CliOutcome};
+use crate::admin::control::{ControlRequest, Promoted};
 
 #[derive(Debug, Args)]
 pub(crate) struct PromoteArgs {
@@ -22,7 +22,7 @@ pub(crate) struct PromoteArgs {
     force: bool,
 }
 
-pub(crate) async fn run(args: &PromoteArgs, data_dir: &Path) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &PromoteArgs, data_dir: &Path) -> Result<CliOutcome, CliError> {
     let request = match args.accept_loss || args.force {
         true => ControlRequest::Promote { is_forced: args.force },
         false => ControlRequest::PromoteLossless,
@@ -39,12 +39,9 @@ pub(crate) async fn run(args: &PromoteArgs, data_dir: &Path) -> Result<Outcome, 
         Err(CliError::Control(error)) if error.is_cut_off() => {
             return Err(CliError::failed("the server has stopped: start it, and run `ombak promote` again".to_owned()));
         }
-        Err(CliError::Failed { reason }) => {
-            return Err(CliError::Failed { reason: explain_unsupported(reason, "a promotion without --accept-loss") });
-        }
         promoted => promoted?,
     };
-    Ok(Outcome { warning, ..Outcome::done(text + "\n") })
+    Ok(CliOutcome { warning, ..CliOutcome::done(text + "\n") })
 }
 
 async fn interrupted() -> std::io::Result<()> {

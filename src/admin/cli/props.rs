@@ -7,7 +7,7 @@ use clap::Subcommand;
 
 use super::call::call;
 use super::target::{BucketArgs, read_text};
-use super::{CliError, Outcome};
+use super::{CliError, CliOutcome};
 use crate::admin::config::with_durations_in_ms;
 use crate::admin::control::{ControlRequest, WireBytes};
 
@@ -35,13 +35,13 @@ pub(crate) enum PropsCommand {
     Reset(BucketArgs),
 }
 
-pub(crate) async fn run(command: &PropsCommand, data_dir: &Path) -> Result<Outcome, CliError> {
+pub(crate) async fn run(command: &PropsCommand, data_dir: &Path) -> Result<CliOutcome, CliError> {
     let (PropsCommand::Get(bucket) | PropsCommand::Set { bucket, .. } | PropsCommand::Reset(bucket)) = command;
     bucket.check_locally(data_dir).await;
     let bucket = bucket.name().map(|name| (WireBytes(name.bucket_type), WireBytes(name.bucket)))?;
     let change = match command {
         PropsCommand::Get(_) => {
-            return Ok(Outcome::json(&call(data_dir, &ControlRequest::BucketProps { bucket }).await?));
+            return Ok(CliOutcome::json(&call(data_dir, &ControlRequest::BucketProps { bucket }).await?));
         }
         PropsCommand::Set { props_json, .. } => {
             ControlRequest::SetBucketProps { bucket, props_json: read_props(props_json)? }
@@ -49,7 +49,7 @@ pub(crate) async fn run(command: &PropsCommand, data_dir: &Path) -> Result<Outco
         PropsCommand::Reset(_) => ControlRequest::ResetBucketProps { bucket },
     };
     call::<()>(data_dir, &change).await?;
-    Ok(Outcome { warning: server_warning(data_dir, change).await, ..Outcome::default() })
+    Ok(CliOutcome { warning: server_warning(data_dir, change).await, ..CliOutcome::default() })
 }
 
 /// Reads the JSON argument with properties.
@@ -65,7 +65,7 @@ pub(super) async fn server_warning(data_dir: &Path, request: ControlRequest) -> 
         ControlRequest::SetBucketProps { props_json, .. } => (None, props_json),
         _ => return None,
     };
-    // The change has been made, so the command must not fail. A 0.3.0 server does not know this request.
+    // The change has been made, so the command must not fail.
     let warnings: Vec<String> =
         call(data_dir, &ControlRequest::PropsWarnings { updated_type, props_json }).await.ok()?;
     (!warnings.is_empty()).then(|| warnings.join("; "))

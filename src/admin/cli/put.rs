@@ -8,7 +8,7 @@ use clap::Args;
 use super::get::{Values, object};
 use super::output::warn;
 use super::target::{ObjectName, Target, parse_context, parse_quorum, read_value};
-use super::{CliError, Outcome};
+use super::{CliError, CliOutcome};
 use crate::admin::config::Settings;
 use crate::api::pbc::client::{Request, RpbContent, RpbLink, RpbPair, RpbPutReq};
 use crate::api::pbc::message::generated::RpbGetBucketTypeReq;
@@ -54,7 +54,7 @@ pub(crate) struct PutArgs {
     if_none_match: bool,
 }
 
-pub(crate) async fn run(args: &PutArgs, settings: &Settings) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &PutArgs, settings: &Settings) -> Result<CliOutcome, CliError> {
     let name = args.target.object()?;
     let value = read_value(&args.value)?;
     let mut client = args.target.connect(settings).await?;
@@ -69,9 +69,9 @@ pub(crate) async fn run(args: &PutArgs, settings: &Settings) -> Result<Outcome, 
         );
     }
     if !args.return_body {
-        return Ok(Outcome::default());
+        return Ok(CliOutcome::default());
     }
-    Ok(Outcome::json(&object(&reply.content, reply.vclock.as_deref(), Values::Shown)))
+    Ok(CliOutcome::json(&object(&reply.content, reply.vclock.as_deref(), Values::Shown)))
 }
 
 fn request(args: &PutArgs, name: ObjectName, value: Vec<u8>) -> RpbPutReq {

@@ -14,7 +14,7 @@ use super::mistaken_type::BareName;
 use super::output::warn;
 use super::search_query::{HttpArgs, ProblemsArgs, QueryArgs, encoded, shown};
 use super::target::parse_bucket;
-use super::{CliError, Outcome};
+use super::{CliError, CliOutcome};
 use crate::admin::config::Settings;
 use crate::domain::key::BucketName;
 use crate::domain::search::{attached_text, bucket_term};
@@ -79,7 +79,7 @@ fn attachable_type(name: &str) -> Result<String, &'static str> {
     }
 }
 
-pub(crate) async fn run(command: &SearchCommand, settings: &Settings) -> Result<Outcome, CliError> {
+pub(crate) async fn run(command: &SearchCommand, settings: &Settings) -> Result<CliOutcome, CliError> {
     let (http, buckets) = match command {
         SearchCommand::Create(CreateArgs { target, .. }) | SearchCommand::Delete(target) => {
             (&target.http, &target.buckets[..])
@@ -92,7 +92,7 @@ pub(crate) async fn run(command: &SearchCommand, settings: &Settings) -> Result<
     if let SearchCommand::Create(args) = command {
         buckets.extend(args.types.iter().map(|name| Bucket::all_of_type(name)));
     }
-    let (server, mut outcome) = (http.server.http_server(settings).await?, Outcome::default());
+    let (server, mut outcome) = (http.server.http_server(settings).await?, CliOutcome::default());
     let done = HttpClient::with(&server, async |client| {
         let mut api = Api(client);
         match command {

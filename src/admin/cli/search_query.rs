@@ -4,7 +4,7 @@ use clap::Args;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use serde_json::Value as Json;
 
-use super::Outcome;
+use super::CliOutcome;
 use super::connection::ServerArgs;
 use super::output::escaped;
 use crate::api::json::url_name::segment;
@@ -66,7 +66,6 @@ pub(crate) struct QueryArgs {
 }
 
 impl QueryArgs {
-    /// Omits the options that were not given, because older servers reject parameters that they do not know.
     pub(super) fn path(&self) -> String {
         let Self { index, query, limit, start, values, .. } = self;
         let (index, query) = (segment(index.as_bytes()), encoded(query));
@@ -86,7 +85,7 @@ impl QueryArgs {
         path
     }
 
-    pub(super) fn outcome(&self, page: &Json) -> Outcome {
+    pub(super) fn outcome(&self, page: &Json) -> CliOutcome {
         let mut warnings: Vec<_> =
             items(&page["warnings"]).filter_map(|warning| warning["message"].as_str()).map(str::to_owned).collect();
         if page.get("missing").is_some() {
@@ -95,8 +94,8 @@ impl QueryArgs {
         if let Some(next) = page["next"].as_u64().filter(|_| !self.json) {
             warnings.push(format!("there are {} hits: use --start {next} for the next page", page["total"]));
         }
-        let outcome = if self.json { Outcome::json(page) } else { Outcome::done(self.text(page)) };
-        Outcome { warning: (!warnings.is_empty()).then(|| warnings.join("\nombak: ")), ..outcome }
+        let outcome = if self.json { CliOutcome::json(page) } else { CliOutcome::done(self.text(page)) };
+        CliOutcome { warning: (!warnings.is_empty()).then(|| warnings.join("\nombak: ")), ..outcome }
     }
 
     fn text(&self, page: &Json) -> String {
@@ -138,9 +137,9 @@ impl ProblemsArgs {
         format!("/v1/search/{}/problems?limit={limit}&consistent={consistent}{after}", segment(index.as_bytes()))
     }
 
-    pub(super) fn outcome(&self, page: &Json) -> Outcome {
+    pub(super) fn outcome(&self, page: &Json) -> CliOutcome {
         if self.json {
-            return Outcome::json(page);
+            return CliOutcome::json(page);
         }
         let line = |object: &Json| {
             let reasons: Vec<_> = items(&object["reasons"]).map(shown).collect();
@@ -148,7 +147,7 @@ impl ProblemsArgs {
         };
         let warning =
             page["next"].as_str().map(|next| format!("{}: use --after={next} for the next page", problem_counts(page)));
-        Outcome { text: items(&page["objects"]).map(line).collect(), warning, ..Outcome::default() }
+        CliOutcome { text: items(&page["objects"]).map(line).collect(), warning, ..CliOutcome::default() }
     }
 }
 

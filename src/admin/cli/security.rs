@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 use super::connection::read_password;
 use super::outcome::FAILED;
-use super::{CliError, Outcome};
+use super::{CliError, CliOutcome};
 use crate::admin::control::{self, ControlReply, ControlRequest, SecurityWords};
 
 #[derive(Debug, Clone, Subcommand)]
@@ -188,7 +188,7 @@ fn ask_twice<P: PartialEq>(mut ask: impl FnMut(&str) -> io::Result<P>) -> io::Re
     }
 }
 
-pub(crate) async fn run(command: &SecurityCommand, data_dir: &Path) -> Result<Outcome, CliError> {
+pub(crate) async fn run(command: &SecurityCommand, data_dir: &Path) -> Result<CliOutcome, CliError> {
     let request = ControlRequest::Security { words: SecurityWords::new(words(command)?) };
     let mut replies = control::send(data_dir, &request).await?;
     let mut printed = String::new();
@@ -197,7 +197,7 @@ pub(crate) async fn run(command: &SecurityCommand, data_dir: &Path) -> Result<Ou
             ControlReply::Security { text, is_last, is_refused, warning } => {
                 printed += &text;
                 if is_last {
-                    return Ok(Outcome { text: printed, exit_code: if is_refused { FAILED } else { 0 }, warning });
+                    return Ok(CliOutcome { text: printed, exit_code: if is_refused { FAILED } else { 0 }, warning });
                 }
             }
             other => return Err(CliError::of_reply(other)),

@@ -10,9 +10,8 @@ use super::call::call;
 use super::node::TimeoutArgs;
 use super::outcome::PROBLEM;
 use super::status_summary::{memory_advice, summary};
-use super::{CliError, Outcome};
+use super::{CliError, CliOutcome};
 use crate::admin::control::{self, ControlReply, ControlRequest, Notice};
-use crate::support::telemetry::health::RESUMES_BY_ITSELF;
 
 /// Arguments of `status`.
 #[derive(Debug, Args)]
@@ -27,25 +26,31 @@ pub(crate) struct StatusArgs {
     pub(super) limit: TimeoutArgs,
 }
 
-pub(crate) async fn run(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &StatusArgs, data_dir: &Path) -> Result<CliOutcome, CliError> {
     args.limit.bound(report(args, data_dir)).await
 }
 
-pub(super) async fn report(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, CliError> {
+pub(super) async fn report(args: &StatusArgs, data_dir: &Path) -> Result<CliOutcome, CliError> {
     let mut reply = control::ask(data_dir, &ControlRequest::Status).await?;
     if let ControlReply::Failed { .. } = reply
         && let Ok(status @ ControlReply::Status { .. }) = control::ask(data_dir, &ControlRequest::StartupStatus).await
     {
         reply = status;
     }
-    let notices: Vec<Notice> = match call(data_dir, &ControlRequest::Notices).await {
-        // Earlier releases refuse this request.
-        Err(CliError::Failed { .. }) => Vec::new(),
-        notices => notices?,
-    };
+    let notices: Vec<Notice> = call(data_dir, &ControlRequest::Notices).await?;
     let data_dir = data_dir.display();
-    let ControlReply::Status { version, process_id, uptime_ms, listeners, writes, syncs, measures, metrics, failure } =
-        reply
+    let ControlReply::Status {
+        version,
+        process_id,
+        uptime_ms,
+        listeners,
+        writes,
+        syncs,
+        measures,
+        metrics,
+        failure,
+        needs_restart,
+    } = reply
     else {
         return Err(CliError::of_reply(reply));
     };
@@ -65,7 +70,7 @@ pub(super) async fn report(args: &StatusArgs, data_dir: &Path) -> Result<Outcome
             "notices": notices,
             "metrics": metrics,
         });
-        return Ok(Outcome { text: format!("{status:#}\n"), exit_code, ..Outcome::default() });
+        return Ok(CliOutcome { text: format!("{status:#}\n"), exit_code, ..CliOutcome::default() });
     }
     let listeners: String = listeners.iter().map(|listener| format!("serves {listener}\n")).collect();
     let mut counts = listeners;
@@ -87,10 +92,7 @@ pub(super) async fn report(args: &StatusArgs, data_dir: &Path) -> Result<Outcome
     for file in damaged {
         counts.push_str(&format!("{file} is damaged, and some requests fail: see `ombak repair --help`\n"));
     }
-    let until = match &failure {
-        Some(failure) if failure.ends_with(RESUMES_BY_ITSELF) => "until then",
-        _ => "until it is restarted",
-    };
+    let until = if needs_restart { "until it is restarted" } else { "until then" };
     let text = match failure {
         None if is_summary => {
             format!("Ombak {version} is running on data directory {data_dir} as process {process_id}\n{counts}")
@@ -103,5 +105,5 @@ pub(super) async fn report(args: &StatusArgs, data_dir: &Path) -> Result<Outcome
              {uptime_s} s ago, answers reads\n{counts}{failure}\nNothing can be written {until}\n"
         ),
     };
-    Ok(Outcome { text, exit_code, ..Outcome::default() })
+    Ok(CliOutcome { text, exit_code, ..CliOutcome::default() })
 }

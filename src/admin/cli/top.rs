@@ -9,8 +9,8 @@ use serde_json::json;
 
 use super::call::call;
 use super::output::write;
-use super::{CliError, Outcome, top_text};
-use crate::admin::control::{ControlRequest, explain_unsupported};
+use super::{CliError, CliOutcome, top_text};
+use crate::admin::control::ControlRequest;
 use crate::domain::printable;
 use crate::support::telemetry::top::snapshot::Snapshot;
 
@@ -35,12 +35,9 @@ pub(crate) struct TopArgs {
     json: bool,
 }
 
-pub(crate) async fn run(args: &TopArgs, data_dir: &Path) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &TopArgs, data_dir: &Path) -> Result<CliOutcome, CliError> {
     loop {
-        let snapshot: Snapshot = call(data_dir, &ControlRequest::Top).await.map_err(|error| match error {
-            CliError::Failed { reason } => CliError::failed(explain_unsupported(reason, "`ombak top`")),
-            error => error,
-        })?;
+        let snapshot: Snapshot = call(data_dir, &ControlRequest::Top).await?;
         let text = if args.json {
             printable::line(json!(snapshot).to_string()) + "\n"
         } else if args.once {
@@ -53,7 +50,7 @@ pub(crate) async fn run(args: &TopArgs, data_dir: &Path) -> Result<Outcome, CliE
             top_text::plain(&snapshot) + "\n"
         };
         if !write(text.as_bytes())? || args.once {
-            return Ok(Outcome::default());
+            return Ok(CliOutcome::default());
         }
     }
 }

@@ -9,7 +9,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use super::fetch::print;
 use super::output::warn;
 use super::target::{ObjectName, Target, parse_context, parse_quorum, read_text};
-use super::{CliError, Outcome};
+use super::{CliError, CliOutcome};
 use crate::admin::config::{MapOpLayout, Settings};
 use crate::api::json::operation::Parser;
 use crate::api::pbc::client::{Client, ClientError, DtFetchReq, DtUpdateReq};
@@ -55,7 +55,7 @@ pub(crate) struct UpdateArgs {
     /// Data type to update. If this option is omitted, the command asks the server for the data type
     #[arg(long = "as", value_name = "DATATYPE", value_parser = data_type_names())]
     datatype: Option<DataType>,
-    /// Unique key that makes this update safe to retry. Ignored by Riak, and by Ombak before 0.3.0
+    /// Unique key that makes this update safe to retry. Riak ignores it
     #[arg(long, value_name = "TEXT")]
     idempotency_key: Option<String>,
     /// Number of replicas that must acknowledge the update: a number, one, quorum or all
@@ -71,7 +71,7 @@ fn data_type_names() -> impl TypedValueParser<Value = DataType> {
         .try_map(|name| DataType::from_name(name.as_bytes()).ok_or("is not a data type"))
 }
 
-pub(crate) async fn run(args: &UpdateArgs, settings: &Settings) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &UpdateArgs, settings: &Settings) -> Result<CliOutcome, CliError> {
     let name = args.target.object()?;
     let text = &read_text("OPERATION", &args.operation)?;
     // If the data type is given, a malformed operation is refused before the connection is opened.
@@ -118,17 +118,13 @@ pub(crate) async fn run(args: &UpdateArgs, settings: &Settings) -> Result<Outcom
         .update_data_type(request, operation.as_ref(), data_type, conditions.all(), idempotency_key.as_ref())
         .await
     {
-        Err(error) if operation.is_none() && error.to_string().contains("an update without operation") => {
-            let reason = "nothing was deleted, because the server does not support `delete`: use Ombak 0.6.0 or later";
-            return Err(CliError::failed(reason.to_owned()));
-        }
-        Err(error) if !conditions.is_empty() && error.to_string().contains("an update without operation") => {
-            let reason = "nothing was written, because the server does not support `require`: use Ombak 0.4.0 or later";
+        Err(error) if error.to_string().contains("an update without operation") => {
+            let reason = "nothing was changed, because `delete` and `require` need Ombak 0.6.0 or later";
             return Err(CliError::failed(reason.to_owned()));
         }
         updated => updated?,
     };
-    if args.return_body { print(updated) } else { Ok(Outcome::default()) }
+    if args.return_body { print(updated) } else { Ok(CliOutcome::default()) }
 }
 
 fn fetch_request(name: &ObjectName, key: Bytes) -> DtFetchReq {

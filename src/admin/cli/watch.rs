@@ -12,7 +12,7 @@ use super::connection::ServerArgs;
 use super::http_client::{Break, HttpClient, PAUSE, in_time, lost, problem};
 use super::output::{escaped, warn, write};
 use super::target::ObjectArgs;
-use super::{CliError, Outcome};
+use super::{CliError, CliOutcome};
 use crate::admin::config::Settings;
 use crate::api::json::url_name::segment;
 
@@ -43,7 +43,7 @@ pub(crate) struct WatchArgs {
     server: ServerArgs,
 }
 
-pub(crate) async fn run(args: &WatchArgs, settings: &Settings) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &WatchArgs, settings: &Settings) -> Result<CliOutcome, CliError> {
     let name = args.object.object()?;
     let [bucket_type, bucket, key] = [&name.bucket_type, &name.bucket, &name.key].map(|name| segment(name));
     let server = args.server.http_server(settings).await?;
@@ -56,7 +56,7 @@ pub(crate) async fn run(args: &WatchArgs, settings: &Settings) -> Result<Outcome
     loop {
         let before = watcher.printed;
         match HttpClient::with(&server, async |client| watcher.print(client).await).await {
-            Ok(()) => return Ok(Outcome::done(String::new())),
+            Ok(()) => return Ok(CliOutcome::done(String::new())),
             Err(Break::Output(error)) => return Err(error),
             Err(Break::Refused(reason) | Break::Gone(reason)) => return Err(CliError::failed(reason)),
             Err(Break::Lost(reason)) if watcher.printed == 0 => {

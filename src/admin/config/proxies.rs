@@ -2,14 +2,15 @@
 
 use std::net::IpAddr;
 
+use ipnet::IpNet;
+
 use super::keys::Config;
 
 /// Each is the name of a key without `_listen`.
 const LISTENERS: [&str; 6] = ["pbc", "http", "https", "metrics", "grpc", "pbc_preview"];
 
 impl Config {
-    /// The networks of `trusted_proxies`: each address with the length of its mask.
-    pub(crate) fn trusted_networks(&self) -> impl Iterator<Item = (IpAddr, u8)> {
+    pub(crate) fn trusted_networks(&self) -> impl Iterator<Item = IpNet> {
         self.trusted_proxies.iter().filter_map(|text| network(text))
     }
 
@@ -39,10 +40,10 @@ pub(super) fn check(config: &Config) -> Result<(), (&'static str, String)> {
     Ok(())
 }
 
-fn network(text: &str) -> Option<(IpAddr, u8)> {
-    let mut parts = text.splitn(2, '/');
-    let address: IpAddr = parts.next()?.parse().ok()?;
-    let bits_max = if address.is_ipv4() { 32 } else { 128 };
-    let bits = parts.next().map_or(Ok(bits_max), str::parse).ok()?;
-    (bits <= bits_max).then_some((address, bits))
+/// `IpNet`'s own parser accepts leading zeros, on whose meaning programs disagree.
+fn network(text: &str) -> Option<IpNet> {
+    match text.split_once('/') {
+        Some((address, bits)) => IpNet::new(address.parse().ok()?, bits.parse().ok()?).ok(),
+        None => text.parse::<IpAddr>().ok().map(IpNet::from),
+    }
 }

@@ -33,7 +33,7 @@ use crate::support::telemetry::health::Health;
 use crate::support::telemetry::measure::{DurableCounts, Measure, Value};
 use crate::support::telemetry::monitor::Sighting;
 use crate::support::telemetry::request::{RequestInfo, RequestLog, RequestTrace};
-use crate::support::telemetry::requests::{Meter, Outcome, RequestKinds};
+use crate::support::telemetry::requests::{Meter, RequestKinds, RequestOutcome};
 use crate::support::telemetry::task::{caught, panics};
 use crate::support::telemetry::work::counted;
 use crate::support::telemetry::{exposition, metrics};
@@ -89,14 +89,14 @@ pub(super) async fn answer(served: &Served, uid: u32, request: ControlRequest) -
     let (outcome, refusal) = match &answer {
         Answer::Replies(replies) => {
             let refusal = replies.iter().find_map(ControlReply::refusal);
-            (Outcome::of(refusal.is_none()), refusal)
+            (RequestOutcome::of(refusal.is_none()), refusal)
         }
-        Answer::Done(_) | Answer::Stopping => (Outcome::of(true), None),
+        Answer::Done(_) | Answer::Stopping => (RequestOutcome::of(true), None),
         // The work is still to come.
-        Answer::Progress(_) | Answer::Stream(_) => (Outcome::Stream, None),
+        Answer::Progress(_) | Answer::Stream(_) => (RequestOutcome::Stream, None),
     };
     let now = Instant::now();
-    let _answered = (!matches!(outcome, Outcome::Stream)).then(|| meter.answered(now, outcome, &work));
+    let _answered = (!matches!(outcome, RequestOutcome::Stream)).then(|| meter.answered(now, outcome, &work));
     let mut trace = trace.answered(now, 0, outcome.name(), work, info);
     trace.show(|| Sighting::of(None, None, true, String::new));
     if let Some(reason) = refusal.filter(|_| !is_secret) {
@@ -275,7 +275,7 @@ pub(super) fn stop(health: &Health, is_embedded: bool) -> Answer {
         return Answer::failed("this server is embedded in another program and can be stopped only by that program");
     }
     // A second signal would cut off the requests in flight.
-    let is_first = health.begin_stop();
+    let is_first = health.stop();
     let signalled = if is_first { kill_process(getpid(), Signal::TERM) } else { Ok(()) };
     signalled.map_or_else(Answer::failed, |()| Answer::Stopping)
 }
@@ -299,6 +299,7 @@ fn server_status(admin: &Admin) -> ControlReply {
         Value::Number(number) => Some((metric.what.to_owned(), number)),
         Value::Fraction(_) | Value::Distribution(_) => None,
     };
+    let outage = admin.engine.outage();
     ControlReply::Status {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         process_id: std::process::id(),
@@ -308,6 +309,7 @@ fn server_status(admin: &Admin) -> ControlReply {
         syncs,
         measures: measures.filter_map(in_words).collect(),
         metrics: exposition::json(&admin.report.measures()),
-        failure: admin.engine.problem(),
+        needs_restart: outage.as_ref().is_some_and(|outage| outage.needs_restart),
+        failure: outage.map(|outage| outage.reason),
     }
 }

@@ -28,9 +28,6 @@ pub(crate) enum PinReply {
 }
 
 /// Has the server of a data directory flush, and keep its tables until the connection in the result is dropped.
-///
-/// # Errors
-/// When no server runs there, or the connection fails.
 pub(crate) async fn pin_tables(data_dir: &Path) -> Result<(PinReply, Replies), ControlError> {
     let mut replies = send(data_dir, &ControlRequest::PinTables).await?;
     Ok((replies.next_of_kind().await?, replies))

@@ -39,12 +39,13 @@ pub(crate) fn decode_result<T: DeserializeOwned>(result: serde_json::Value) -> R
     serde_json::from_value(result).map_err(|error| ControlError::BadReply { reason: error.to_string() })
 }
 
-/// Replaces the reason for a refusal if the server's release does not know the request that `option` needs.
-pub(crate) fn explain_unsupported(reason: String, option: &str) -> String {
-    if !reason.starts_with("request not understood: unknown variant") {
-        return reason;
+/// Decodes a reply. Release 0.6.0 knows every request, so only an older server can refuse one as unknown.
+pub(super) fn decode_reply<T: DeserializeOwned>(line: &[u8]) -> Result<T, ControlError> {
+    const UNKNOWN: &[u8] = br#""reason":"request not understood: unknown variant"#;
+    if line.windows(UNKNOWN.len()).take(64).any(|part| part == UNKNOWN) {
+        return Err(ControlError::OldServer);
     }
-    format!("the server runs an earlier release, which does not support {option}. Nothing was changed")
+    decode(line).map_err(|reason| ControlError::BadReply { reason })
 }
 
 /// Sends a request that may have several replies.
@@ -98,9 +99,6 @@ pub struct Replies {
 
 impl Replies {
     /// Waits for the next reply.
-    ///
-    /// # Errors
-    /// When the server closes the connection, or the reply is malformed.
     pub async fn next(&mut self) -> Result<ControlReply, ControlError> {
         self.next_of_kind().await
     }
@@ -115,7 +113,7 @@ impl Replies {
     pub(crate) async fn next_of_kind<T: DeserializeOwned>(&mut self) -> Result<T, ControlError> {
         let io = |cause| ControlError::Io { data_dir: self.data_dir.clone(), cause };
         match read_reply(&mut self.reader).await.map_err(io)? {
-            Some(line) => decode(&line).map_err(|reason| ControlError::BadReply { reason }),
+            Some(line) => decode_reply(&line),
             None => Err(io(ErrorKind::UnexpectedEof.into())),
         }
     }

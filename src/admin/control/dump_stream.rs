@@ -28,8 +28,6 @@ enum BackupReply {
 pub(crate) struct RemoteBackup(Replies);
 
 impl RemoteBackup {
-    /// # Errors
-    /// When no server runs on the data directory, or the connection fails.
     pub(crate) async fn start(data_dir: &Path, without_security: bool) -> Result<Self, ControlError> {
         send(data_dir, &ControlRequest::Backup { format: VERSION, without_security }).await.map(Self)
     }

@@ -43,6 +43,11 @@ pub enum ControlError {
         /// What the system said.
         cause: std::io::Error,
     },
+    /// The server does not know the request.
+    #[error(
+        "the server runs a release before 0.6.0, and has changed nothing: use that release's `ombak`, or upgrade it"
+    )]
+    OldServer,
     /// A line is longer than allowed.
     #[error("a control message is longer than {LINE_SIZE_BYTES_MAX} bytes")]
     LineTooLong,

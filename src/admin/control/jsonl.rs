@@ -10,10 +10,9 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWriteExt, BufWriter};
 use tokio::net::unix::OwnedWriteHalf;
 
-use super::client::{Replies, explain_unsupported, send};
+use super::client::{Replies, decode_reply, send};
 use super::connection::{Connection, Served};
 use super::error::ControlError;
-use super::message::decode;
 use super::request::ControlRequest;
 use super::socket::{read_on, write_reply, write_unhurried};
 use crate::backup::transfer::jsonl::{Counts, ImportOptions, Importer, LINE_START, LineSink, export};
@@ -47,9 +46,6 @@ impl LinesReply {
 }
 
 /// Has the server of a data directory export to a sink.
-///
-/// # Errors
-/// When no server runs there, or the connection fails.
 pub(crate) async fn request_export(
     data_dir: &Path,
     bucket: Option<BucketName>,
@@ -71,8 +67,7 @@ pub(crate) async fn request_export(
             return Ok(Err("the server has stopped".to_owned()));
         }
         if is_at_start && !piece.starts_with(LINE_START.as_bytes()) {
-            let reply = decode::<LinesReply>(&piece).map_err(|reason| ControlError::BadReply { reason })?;
-            return Ok(reply.ended()?.map_err(|reason| explain_unsupported(reason, "--expiry-at")));
+            return decode_reply::<LinesReply>(&piece)?.ended();
         }
         piece.extend(has_end.then_some(b'\n'));
         is_at_start = has_end;
@@ -83,9 +78,6 @@ pub(crate) async fn request_export(
 }
 
 /// Has the server of a data directory import lines, which come in pieces. If none runs there, no piece is taken.
-///
-/// # Errors
-/// When no server runs there, or the connection fails.
 pub(crate) async fn request_import(
     data_dir: &Path,
     options: ImportOptions,
@@ -98,7 +90,7 @@ pub(crate) async fn request_import(
     };
     let mut replies = send(data_dir, &request).await?;
     if let LinesReply::Failed { reason } = replies.next_of_kind().await? {
-        return Ok(Err(explain_unsupported(reason, "--only-missing or --reset-ttl")));
+        return Ok(Err(reason));
     }
     let mut writer = BufWriter::new(replies.reader.get_mut());
     let sending = async {

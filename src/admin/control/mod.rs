@@ -37,7 +37,7 @@ pub use self::admin::types::wire_bytes::WireBytes;
 pub use self::admin::{Admin, MapAdmin, StandbyFeeder};
 pub(crate) use self::bucket_types::{creation_refusal, declared_type, unknown_properties};
 pub(crate) use self::checkpoint::{PinReply, pin_tables};
-pub(crate) use self::client::{TIMEOUT_DEFAULT, decode_result, explain_unsupported, with_timeout};
+pub(crate) use self::client::{TIMEOUT_DEFAULT, decode_result, with_timeout};
 pub use self::client::{ask, send};
 pub(crate) use self::compact::CompactReply;
 pub(crate) use self::dump_stream::RemoteBackup;

@@ -32,9 +32,6 @@ pub(crate) enum MonitorReply {
 }
 
 /// Starts a monitor, whose replies are [`MonitorReply`].
-///
-/// # Errors
-/// When no server runs on the data directory, or the connection fails.
 pub(crate) async fn request_monitor(data_dir: &Path, filter: RequestFilter) -> Result<Replies, ControlError> {
     send(data_dir, &ControlRequest::Monitor { filter }).await
 }

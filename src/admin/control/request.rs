@@ -39,7 +39,7 @@ macro_rules! requests {
 requests! {
     // These get a `ControlReply`.
     "status": Status,
-    /// Like `Status`, which a starting server refuses because the commands of 0.3.0 would report it as healthy.
+    /// Like `Status`, but a starting server answers it too.
     "startup_status": StartupStatus,
     "bucket_type_create": BucketTypeCreate { name: String, props_json: Option<String> },
     "bucket_type_activate": BucketTypeActivate { name: String },
@@ -92,15 +92,14 @@ requests! {
     // These take long, and have the rest of the connection to themselves.
     "map_backup": MapBackup { standby: StandbyRequest },
     "compact": Compact,
+    /// Only the commands of 0.6.0 send this.
     "merge": Merge { history: u64, is_dry_run: bool, is_forced: bool },
-    /// This has its own name, because a 0.5.0 server ignores unknown fields of `Merge`.
     "merge_with": MergeWith { options: MergeOptions },
     "backup": Backup { format: u32, without_security: bool },
     "pin_tables": PinTables,
     "export": Export { bucket: Option<(Bytes, Bytes)> },
     "export_with": ExportWith { bucket: Option<(Bytes, Bytes)>, expiry_at: Duration },
     "import_jsonl": ImportJsonl,
-    /// This has its own name, because a 0.3.0 server ignores unknown fields of `ImportJsonl`.
     "import_jsonl_with": ImportJsonlWith { options: ImportOptions },
     "import_riak": ImportRiak { plan: Box<Plan> },
     "monitor": Monitor { filter: RequestFilter },

@@ -32,9 +32,6 @@ pub(crate) struct RemoteImport {
 
 impl RemoteImport {
     /// Has the server of a data directory prepare an import, which begins after [`begin`](Self::begin).
-    ///
-    /// # Errors
-    /// When no server runs there, or the connection fails.
     pub(crate) async fn request(data_dir: &Path, plan: Plan) -> Result<Self, ControlError> {
         let mut replies = send(data_dir, &ControlRequest::ImportRiak { plan: Box::new(plan) }).await?;
         match replies.next_of_kind().await? {

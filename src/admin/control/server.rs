@@ -23,7 +23,7 @@ use crate::backup::archive::Roles;
 use crate::engine::atomix::MapError;
 use crate::group::Group;
 use crate::support::net::{Accept, Accepted, Accepting, Caller, Protocol, accept};
-use crate::support::telemetry::background;
+use crate::support::telemetry::registry;
 
 /// The server of the control socket, which is bound already.
 #[derive(Debug)]
@@ -69,9 +69,6 @@ impl ControlServer {
     }
 
     /// Binds the socket in a data directory. The caller must hold the lock of the directory.
-    ///
-    /// # Errors
-    /// When the socket cannot be created.
     pub fn bind(data_dir: &Path) -> Result<Self, ControlError> {
         let socket = Socket(bind(data_dir)?);
         let (path, connections_max) = (data_dir.join(SOCKET_NAME), Self::CONNECTIONS_MAX);
@@ -139,7 +136,7 @@ async fn converse(stream: UnixStream, served: &Served, shutdown: &CancellationTo
             Line::ValueTooLong => break ControlReply::failed(MapError::ValueTooLarge { bytes_max }),
             Line::Whole(line) => match decode::<ControlRequest>(&line) {
                 Ok(request) => {
-                    _job = request.job_name().map(background::begin);
+                    _job = request.job_name().map(registry::begin_job);
                     while_there(&mut connection.reader, answer(served, uid, request)).await
                 }
                 Err(reason) => Some(Answer::failed(format!("request not understood: {reason}"))),

@@ -60,7 +60,7 @@ pub(super) enum Line {
     Closed,
     /// The line is too long. The next one cannot be found.
     TooLong,
-    /// The same for a line with the value of a map.
+    /// A line with the value of a map exceeds its limit.
     ValueTooLong,
 }
 

@@ -155,6 +155,7 @@ impl StartingServer<'_> {
             measures: Vec::new(),
             metrics: json!({ "ombak_archive_stale": 1 }),
             failure: None,
+            needs_restart: false,
         }
     }
 }

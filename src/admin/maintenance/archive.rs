@@ -10,7 +10,7 @@ use super::archive_merge::MergeArgs;
 use super::archive_url::open;
 use super::directory::failed;
 use super::{DAMAGED, terminal};
-use crate::admin::cli::{CliError, Outcome, call};
+use crate::admin::cli::{CliError, CliOutcome, call};
 use crate::admin::config::{Settings, parse_history};
 use crate::admin::control::ControlRequest;
 use crate::admin::server::restore::block_bytes_max;
@@ -60,7 +60,7 @@ pub(crate) struct ArchiveArgs {
 }
 
 impl ArchiveCommand {
-    pub(crate) async fn run(&self, settings: &Settings) -> Result<Outcome, CliError> {
+    pub(crate) async fn run(&self, settings: &Settings) -> Result<CliOutcome, CliError> {
         let args = match self {
             Self::Status(args) | Self::Verify(args) => args,
             Self::Log(args) => return args.run(settings).await,
@@ -68,7 +68,7 @@ impl ArchiveCommand {
             Self::Leave { force } => {
                 let urls: Vec<String> =
                     call(&settings.config.data_dir, &ControlRequest::LeaveArchive { is_forced: *force }).await?;
-                return Ok(Outcome::done(format!(
+                return Ok(CliOutcome::done(format!(
                     "This server no longer reports that it has left {}\n",
                     urls.join(" and ")
                 )));
@@ -77,7 +77,7 @@ impl ArchiveCommand {
                 let is_separate = dismiss(&open(settings, url.as_ref())?, *history).await.map_err(failed)?;
                 let note = if is_separate { ". It now counts as a separate database" } else { "" };
                 let text = format!("Servers stop reporting history {history:016x} within a minute{note}\n");
-                return Ok(Outcome::done(text));
+                return Ok(CliOutcome::done(text));
             }
         };
         let storage = open(settings, args.url.as_ref())?;
@@ -102,6 +102,6 @@ impl ArchiveCommand {
         if args.json {
             text = format!("{:#}\n", json!({ "histories": surveys.iter().map(Survey::json).collect::<Json>() }));
         }
-        Ok(Outcome { exit_code: if is_sound { 0 } else { DAMAGED }, ..Outcome::done(text) })
+        Ok(CliOutcome { exit_code: if is_sound { 0 } else { DAMAGED }, ..CliOutcome::done(text) })
     }
 }

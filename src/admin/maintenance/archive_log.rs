@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::directory::failed;
 use super::{DAMAGED, archive_url};
-use crate::admin::cli::{CliError, ListPrinter, Outcome, parse_bucket, warn, warn_if_type};
+use crate::admin::cli::{CliError, CliOutcome, ListPrinter, parse_bucket, warn, warn_if_type};
 use crate::admin::config::{Settings, parse_history};
 use crate::backup::archive::{LogCoverage, LogQuery, LoggedWrite, Moment};
 
@@ -45,7 +45,7 @@ pub(crate) struct ArchiveLogArgs {
 }
 
 impl ArchiveLogArgs {
-    pub(super) async fn run(&self, settings: &Settings) -> Result<Outcome, CliError> {
+    pub(super) async fn run(&self, settings: &Settings) -> Result<CliOutcome, CliError> {
         let (query, storage) = (self.query()?, archive_url::open(settings, self.url.as_ref())?);
         warn_if_type(Some(&self.bucket), &settings.config.data_dir).await;
         let (mut list, mut is_empty) = (ListPrinter::new("writes", self.json), true);
@@ -58,7 +58,7 @@ impl ArchiveLogArgs {
         });
         let LogCoverage { from, to, gaps } = match listing.await {
             Ok(ControlFlow::Continue(coverage)) => coverage,
-            Ok(ControlFlow::Break(ended)) => return ended.map(|_| Outcome::default()),
+            Ok(ControlFlow::Break(ended)) => return ended.map(|_| CliOutcome::default()),
             Err(error) => {
                 list.finish_with(&[("error", json!(error.to_string()))])?;
                 return Err(failed(error));
@@ -70,7 +70,7 @@ impl ArchiveLogArgs {
             warn(format_args!("{result}the archived log starts at {from} and ends at {to}"));
         }
         gaps.iter().for_each(|gap| warn(format_args!("the list is incomplete: {gap}")));
-        Ok(Outcome { exit_code: if gaps.is_empty() { 0 } else { DAMAGED }, ..Outcome::default() })
+        Ok(CliOutcome { exit_code: if gaps.is_empty() { 0 } else { DAMAGED }, ..CliOutcome::default() })
     }
 
     fn query(&self) -> Result<LogQuery, CliError> {

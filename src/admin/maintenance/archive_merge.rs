@@ -6,9 +6,9 @@ use clap::Args;
 
 use super::DAMAGED;
 use super::directory::failed;
-use crate::admin::cli::{CliError, ListPrinter, Outcome, warn};
+use crate::admin::cli::{CliError, CliOutcome, ListPrinter, warn};
 use crate::admin::config::parse_history;
-use crate::admin::control::{self, ControlRequest, MergeReply, explain_unsupported};
+use crate::admin::control::{self, ControlRequest, MergeReply};
 use crate::backup::archive::{MergeOptions, MergeSummary};
 
 const HELP: &str = "\
@@ -33,15 +33,10 @@ pub(crate) struct MergeArgs {
 }
 
 impl MergeArgs {
-    pub(super) async fn run(&self, data_dir: &Path) -> Result<Outcome, CliError> {
+    pub(super) async fn run(&self, data_dir: &Path) -> Result<CliOutcome, CliError> {
         let Self { history, dry_run: is_dry_run, force: is_forced, skip_deleted: skips_deleted } = *self;
-        let (request, feature) = match skips_deleted {
-            true => {
-                let options = MergeOptions { history, is_dry_run, is_forced, skips_deleted };
-                (ControlRequest::MergeWith { options }, "--skip-deleted")
-            }
-            false => (ControlRequest::Merge { history, is_dry_run, is_forced }, "merges"),
-        };
+        let request =
+            ControlRequest::MergeWith { options: MergeOptions { history, is_dry_run, is_forced, skips_deleted } };
         let (mut replies, mut list) = (control::send(data_dir, &request).await?, ListPrinter::new("keys", false));
         loop {
             match replies.next_of_kind().await {
@@ -51,7 +46,7 @@ impl MergeArgs {
                     list.flush()?;
                 }
                 Ok(MergeReply::Done { summary }) => return Ok(self.outcome(&summary)),
-                Ok(MergeReply::Failed { reason }) => return Err(failed(explain_unsupported(reason, feature))),
+                Ok(MergeReply::Failed { reason }) => return Err(failed(reason)),
                 Err(error) if error.is_cut_off() => {
                     return Err(failed("the server has stopped: start it, and run the command again"));
                 }
@@ -60,7 +55,7 @@ impl MergeArgs {
         }
     }
 
-    fn outcome(&self, summary: &MergeSummary) -> Outcome {
+    fn outcome(&self, summary: &MergeSummary) -> CliOutcome {
         let MergeSummary { merged, present, skipped, obsolete, has_revivals, has_gap, was_dismissed } = *summary;
         let history = self.history;
         if merged > 0 {
@@ -83,13 +78,13 @@ impl MergeArgs {
         let dropped = if obsolete > 0 { format!(", {obsolete} obsolete") } else { String::new() };
         let text = format!("Stranded writes: {merged} {verb}, {present} already present, {skipped} skipped{dropped}\n");
         if summary.is_complete() {
-            return Outcome::done(text);
+            return CliOutcome::done(text);
         }
         let advice = format!(
             "some writes cannot be merged. To read them, run `ombak restore --from-archive URL --history \
              {history:016x}` on a new directory. When you have repeated those that you need, run `ombak archive \
              dismiss --history {history:016x}`"
         );
-        Outcome { text, exit_code: DAMAGED, warning: Some(advice) }
+        CliOutcome { text, exit_code: DAMAGED, warning: Some(advice) }
     }
 }

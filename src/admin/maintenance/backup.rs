@@ -12,13 +12,13 @@ use super::directory::{doubt, embedded_options, failed, not_opened};
 use super::output::{Output, interrupted};
 use super::staleness::{warn_if_behind, warn_if_server_is_stale, warn_if_stale};
 use super::{checkpoint, terminal};
-use crate::admin::cli::{CliError, Outcome};
+use crate::admin::cli::{CliError, CliOutcome};
 use crate::admin::config::{Config, StoreKind};
 use crate::admin::control::{ControlError, RemoteBackup};
 use crate::admin::server::cassandra::connect_to_complete;
 use crate::backup::dump::{Backup, BlockWriter, Chunk, Progress, note_backup};
 use crate::store::embedded::offline;
-use crate::store::{Store, StoreBase};
+use crate::store::{Control, Objects};
 use crate::support::budget::Allowance;
 use crate::support::spill::Spill;
 use crate::support::telemetry::task::spawn_blocking;
@@ -60,7 +60,7 @@ impl Source {
 }
 
 impl BackupArgs {
-    pub(crate) async fn run(&self, config: &Config) -> Result<Outcome, CliError> {
+    pub(crate) async fn run(&self, config: &Config) -> Result<CliOutcome, CliError> {
         let mut was_stale = warn_if_stale(config, if self.to.is_some() { "backup" } else { "checkpoint" }).await?;
         let outcome = match (&self.to, &self.checkpoint) {
             (Some(to), _) => self.dump(to, config, &mut was_stale).await?,
@@ -77,11 +77,11 @@ impl BackupArgs {
             format!("the backup is complete, but its time could not be recorded for the server's metrics: {error}")
         });
         let warnings: Vec<_> = [outcome.warning, warning].into_iter().flatten().collect();
-        Ok(Outcome { warning: Some(warnings.join("; ")).filter(|text| !text.is_empty()), ..outcome })
+        Ok(CliOutcome { warning: Some(warnings.join("; ")).filter(|text| !text.is_empty()), ..outcome })
     }
 
     /// Sets `was_stale` if it prints a warning that the data may be out of date.
-    async fn dump(&self, to: &Path, config: &Config, was_stale: &mut bool) -> Result<Outcome, CliError> {
+    async fn dump(&self, to: &Path, config: &Config, was_stale: &mut bool) -> Result<CliOutcome, CliError> {
         if to == "-" && io::stdout().is_terminal() {
             let reason = "cannot write a binary dump to a terminal: specify a file or redirect the output".to_owned();
             return Err(CliError::Argument { argument: "--to", reason });
@@ -94,12 +94,12 @@ impl BackupArgs {
             (Err(ControlError::NoServer { .. }), StoreKind::Embedded) => {
                 let mut snapshot = offline::snapshot(&embedded_options(config)?).map_err(not_opened)?;
                 let warning = doubt(&mut *snapshot).await?;
-                Ok(Outcome { warning, ..self.save(of_store(snapshot), to, config).await? })
+                Ok(CliOutcome { warning, ..self.save(of_store(snapshot), to, config).await? })
             }
             (Err(ControlError::NoServer { .. }), StoreKind::Cassandra) => {
                 let store = connect_to_complete(config).await.map_err(failed)?;
                 let saving = async { self.save(of_store(store.snapshot().await.map_err(failed)?), to, config).await };
-                let (saved, was_behind) = warn_if_behind(store.abilities().datacenters, saving).await;
+                let (saved, was_behind) = warn_if_behind(store.mode().datacenters(), saving).await;
                 *was_stale |= was_behind;
                 // Otherwise the lease ends by itself.
                 let _ = store.leave().await;
@@ -109,7 +109,7 @@ impl BackupArgs {
         }
     }
 
-    async fn save(&self, source: Source, to: &Path, config: &Config) -> Result<Outcome, CliError> {
+    async fn save(&self, source: Source, to: &Path, config: &Config) -> Result<CliOutcome, CliError> {
         let output = Output::create(to, &config.data_dir).map_err(|error| unwritten(to, error))?;
         let is_file = output.is_partial_file();
         let (Progress { objects, map_entries, .. }, size_bytes) = tokio::select! {
@@ -121,7 +121,7 @@ impl BackupArgs {
         let (to, size) = (to.display(), HumanBytes(size_bytes));
         let text = format!("{to} is complete: {size}, {objects} objects, {map_entries} entries of Atomix maps\n");
         // Any other output may be the one that this text would go to.
-        Ok(Outcome::done(if is_file { text } else { String::new() }))
+        Ok(CliOutcome::done(if is_file { text } else { String::new() }))
     }
 
     /// Returns the last progress, and the size of the dump.

@@ -2,13 +2,13 @@
 
 use std::error::Error;
 
-use crate::admin::cli::{CassandraCommand, DatabaseArg, Outcome, SlotLine, print_check, print_slots};
+use crate::admin::cli::{CassandraCommand, CliOutcome, DatabaseArg, SlotLine, print_check, print_slots};
 use crate::admin::config::Settings;
 use crate::admin::server::cassandra::{Tables, apply_schema, list_slots};
 use crate::admin::server::{self, Release};
 use crate::store::cassandra::slots::Usage;
 
-pub(crate) async fn run(command: &CassandraCommand, settings: &Settings) -> Result<Outcome, Box<dyn Error>> {
+pub(crate) async fn run(command: &CassandraCommand, settings: &Settings) -> Result<CliOutcome, Box<dyn Error>> {
     let config = &settings.config;
     Ok(match command {
         CassandraCommand::Schema(args) if args.print => {
@@ -17,16 +17,16 @@ pub(crate) async fn run(command: &CassandraCommand, settings: &Settings) -> Resu
                 DatabaseArg::Cassandra5 => Release::Cassandra5,
                 DatabaseArg::Scylla => Release::Scylla,
             };
-            Outcome::done(Tables::of(settings)?.schema().script(release))
+            CliOutcome::done(Tables::of(settings)?.schema().script(release))
         }
         CassandraCommand::Schema(_) => {
             let (is_created, changes) = apply_schema(settings).await?;
             let done = if is_created { "The tables have been created\n" } else { "The tables exist already\n" };
-            Outcome { warning: (!changes.is_empty()).then(|| changes.join("; ")), ..Outcome::done(done) }
+            CliOutcome { warning: (!changes.is_empty()).then(|| changes.join("; ")), ..CliOutcome::done(done) }
         }
         CassandraCommand::Slots(args) if let Some(slot) = args.retire => {
             match server::retire_slot(config, slot).await? {
-                true => Outcome::done(format!("Slot {slot} is retired\n")),
+                true => CliOutcome::done(format!("Slot {slot} is retired\n")),
                 false => {
                     return Err(format!(
                         "slot {slot} cannot be retired now, because it does not exist or a server has just updated \
@@ -51,7 +51,7 @@ pub(crate) async fn run(command: &CassandraCommand, settings: &Settings) -> Resu
             let warning = (!outdated.is_empty()).then(|| {
                 format!("a datacenter is unreachable, so the slots of {} may be out of date", outdated.join(", "))
             });
-            Outcome { warning, ..print_slots(&lines.collect::<Vec<_>>(), args.json) }
+            CliOutcome { warning, ..print_slots(&lines.collect::<Vec<_>>(), args.json) }
         }
         CassandraCommand::Check(args) => print_check(&server::check_cluster(config).await?.counts(), args.json),
     })

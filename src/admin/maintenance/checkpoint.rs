@@ -7,7 +7,7 @@ use indicatif::HumanBytes;
 
 use super::directory::{doubt, embedded_options, failed, not_opened};
 use super::terminal;
-use crate::admin::cli::{CliError, Outcome};
+use crate::admin::cli::{CliError, CliOutcome};
 use crate::admin::config::{Config, StoreKind};
 use crate::admin::control::{self, ControlError, PinReply};
 use crate::store::embedded::checkpoint::{self, CheckpointError, Source};
@@ -17,7 +17,7 @@ use crate::store::records;
 /// An attempt fails if a merge replaces a table that is newer than the pinned ones. That is rare.
 const ATTEMPTS_MAX: usize = 10;
 
-pub(super) async fn run(to: &Path, config: &Config) -> Result<Outcome, CliError> {
+pub(super) async fn run(to: &Path, config: &Config) -> Result<CliOutcome, CliError> {
     if config.store != StoreKind::Embedded {
         return Err(failed("checkpoints require the embedded store; with Cassandra, use `ombak backup --to`"));
     }
@@ -55,7 +55,7 @@ pub(super) async fn run(to: &Path, config: &Config) -> Result<Outcome, CliError>
     });
     let text = format!("The checkpoint {} has {} of tables\n", to.display(), HumanBytes(linked.size_bytes));
     let warning = lack.into_iter().chain(copied).reduce(|first, second| format!("{first}; {second}"));
-    Ok(Outcome { warning, ..Outcome::done(text) })
+    Ok(CliOutcome { warning, ..CliOutcome::done(text) })
 }
 
 /// Removes a new checkpoint if its objects are from different times.

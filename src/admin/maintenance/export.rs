@@ -12,7 +12,7 @@ use super::directory::{check_stopped, failed};
 use super::output::{Output, interrupted, is_stdout};
 use super::staleness::{warn_if_behind, warn_if_server_is_stale, warn_if_stale};
 use super::terminal::{self, objects_text};
-use crate::admin::cli::{BareName, CliError, Outcome, parse_bucket};
+use crate::admin::cli::{BareName, CliError, CliOutcome, parse_bucket};
 use crate::admin::config::Settings;
 use crate::admin::control::{self, ControlError};
 use crate::admin::server::with_engine;
@@ -59,7 +59,7 @@ impl<W: Write> LineSink for Sink<W> {
 }
 
 impl ExportArgs {
-    pub(crate) async fn run(&self, settings: &Settings) -> Result<Outcome, CliError> {
+    pub(crate) async fn run(&self, settings: &Settings) -> Result<CliOutcome, CliError> {
         let (bucket, to) = (self.bucket.as_deref().map(parse_bucket).transpose()?, self.to.display());
         let unwritten = |error| failed(format!("cannot write the export to {to}: {error}"));
         let was_stale = warn_if_stale(&settings.config, "export").await?;
@@ -79,7 +79,9 @@ impl ExportArgs {
         };
         match sink.error.take().map_or_else(|| sink.writer.flush(), Err) {
             // The reader has all that it wants.
-            Err(error) if error.kind() == ErrorKind::BrokenPipe && is_stdout(&self.to) => return Ok(Outcome::default()),
+            Err(error) if error.kind() == ErrorKind::BrokenPipe && is_stdout(&self.to) => {
+                return Ok(CliOutcome::default());
+            }
             written => written.map_err(unwritten)?,
         }
         let Counts { objects: count, expired, .. } = ended?;
@@ -96,7 +98,7 @@ impl ExportArgs {
             format!("skipped {} that had expired: use --expiry-at to choose an earlier time", objects_text(expired))
         }));
         let text = if is_file { format!("Exported {} to {to}\n", objects_text(count)) } else { String::new() };
-        Ok(Outcome { warning, ..Outcome::done(text) })
+        Ok(CliOutcome { warning, ..CliOutcome::done(text) })
     }
 }
 

@@ -9,7 +9,7 @@ use clap::Subcommand;
 use super::directory::{check_stopped, failed};
 use super::import_riak::RiakArgs;
 use super::terminal::{self, objects_text};
-use crate::admin::cli::{CliError, Outcome, warn};
+use crate::admin::cli::{CliError, CliOutcome, warn};
 use crate::admin::config::Settings;
 use crate::admin::control::{self, ControlError};
 use crate::admin::server::with_engine;
@@ -47,7 +47,7 @@ pub(crate) enum ImportCommand {
 }
 
 impl ImportCommand {
-    pub(crate) async fn run(&self, settings: &Settings) -> Result<Outcome, CliError> {
+    pub(crate) async fn run(&self, settings: &Settings) -> Result<CliOutcome, CliError> {
         let Counts { objects, expired, existing, invalid_deadlines } = match self {
             Self::Jsonl { file, only_missing, reset_ttl } => {
                 jsonl(file, ImportOptions { only_missing: *only_missing, reset_ttl: *reset_ttl }, settings).await?
@@ -69,7 +69,7 @@ impl ImportCommand {
             format!("imported {objects} with an invalid value in the deadline field, which is ignored")
         });
         let warning = skipped.into_iter().chain(kept).reduce(|first, second| format!("{first}; {second}"));
-        Ok(Outcome { warning, ..Outcome::done(text) })
+        Ok(CliOutcome { warning, ..CliOutcome::done(text) })
     }
 }
 

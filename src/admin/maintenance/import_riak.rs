@@ -15,7 +15,7 @@ use indicatif::ProgressBar;
 
 use super::directory::{check_stopped, failed};
 use super::terminal;
-use crate::admin::cli::{self, CliError, Outcome, SecurityArgs, parse_quorum, parse_timeout};
+use crate::admin::cli::{self, CliError, CliOutcome, SecurityArgs, parse_quorum, parse_timeout};
 use crate::admin::config::Settings;
 use crate::admin::control::{ControlError, RemoteImport};
 use crate::admin::server::options::engine_options;
@@ -106,7 +106,7 @@ fn parse_address(text: &str) -> Result<String, &'static str> {
 type Keys = Box<dyn Iterator<Item = Result<ObjectName, CliError>>>;
 
 impl RiakArgs {
-    pub(super) async fn run(&self, settings: &Settings) -> Result<Outcome, CliError> {
+    pub(super) async fn run(&self, settings: &Settings) -> Result<CliOutcome, CliError> {
         let config = &settings.config;
         let plan = self.plan()?;
         let keys = self.keys_from.as_deref().map_or(Ok(Box::new(std::iter::empty()) as Keys), read_keys)?;
@@ -192,7 +192,7 @@ fn read_keys(path: &Path) -> Result<Keys, CliError> {
 }
 
 /// Runs an import in this process.
-async fn run_here(plan: Plan, keys: Keys, target: Target) -> Result<Outcome, CliError> {
+async fn run_here(plan: Plan, keys: Keys, target: Target) -> Result<CliOutcome, CliError> {
     let unwritable =
         |error| failed(format!("cannot write the keys to a temporary file in {}: {error}", target.scratch.display()));
     let mut spool = Spool::new(&target.scratch).map_err(unwritable)?;
@@ -211,7 +211,7 @@ async fn run_here(plan: Plan, keys: Keys, target: Target) -> Result<Outcome, Cli
 }
 
 /// Shows an event. The last one gives the outcome.
-fn show(event: Event, progress: &ProgressBar) -> Option<Result<Outcome, CliError>> {
+fn show(event: Event, progress: &ProgressBar) -> Option<Result<CliOutcome, CliError>> {
     match event {
         Event::Warning(text) => progress.suspend(|| cli::warn(&text)),
         // The import goes on if nobody reads its output.
@@ -222,7 +222,8 @@ fn show(event: Event, progress: &ProgressBar) -> Option<Result<Outcome, CliError
             terminal::show_progress(progress, format!("read {keys} of {of} keys"), percent);
         }
         Event::Ended(ended) => {
-            let outcome = |is_clean| Outcome { exit_code: if is_clean { 0 } else { INCOMPLETE }, ..Outcome::default() };
+            let outcome =
+                |is_clean| CliOutcome { exit_code: if is_clean { 0 } else { INCOMPLETE }, ..CliOutcome::default() };
             return Some(ended.map(outcome).map_err(failed));
         }
     }

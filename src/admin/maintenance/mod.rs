@@ -23,12 +23,12 @@ use indicatif::HumanBytes;
 
 use self::directory::{NOT_EMBEDDED, check_owner, check_stopped, embedded_options, failed, not_opened};
 use self::terminal::Terminal;
-use crate::admin::cli::{CliError, Outcome};
+use crate::admin::cli::{CliError, CliOutcome};
 use crate::admin::config::Config;
 use crate::admin::control::{self, CompactReply, ControlError, ControlRequest};
 use crate::admin::server::options::map_options;
 use crate::security::locked_record;
-use crate::store::Store;
+use crate::store::LocalStore;
 use crate::store::embedded::EmbeddedStore;
 use crate::store::embedded::offline::{self, RepairOptions, Repaired};
 
@@ -41,22 +41,22 @@ pub(crate) use self::restore::RestoreArgs;
 /// The exit code of `check` for a directory that is not sound.
 const DAMAGED: u8 = 3;
 
-pub(crate) fn check(config: &Config) -> Result<Outcome, CliError> {
+pub(crate) fn check(config: &Config) -> Result<CliOutcome, CliError> {
     let store = &embedded_options(config)?;
     let dir = store.dir.display();
     if offline::check(store, map_options(config).partitions, &Terminal::new()).map_err(not_opened)? {
-        return Ok(Outcome::done(format!("The data directory {dir} is sound\n")));
+        return Ok(CliOutcome::done(format!("The data directory {dir} is sound\n")));
     }
     let text = format!("The data directory {dir} is damaged: restore it from a copy, or see `ombak repair --help`\n");
-    Ok(Outcome { exit_code: DAMAGED, ..Outcome::done(text) })
+    Ok(CliOutcome { exit_code: DAMAGED, ..CliOutcome::done(text) })
 }
 
-pub(crate) fn repair(config: &Config) -> Result<Outcome, CliError> {
+pub(crate) fn repair(config: &Config) -> Result<CliOutcome, CliError> {
     let store = &embedded_options(config)?;
     check_owner(&store.dir)?;
     let options = RepairOptions { partitions: map_options(config).partitions, lock_out: locked_record };
     let dir = store.dir.display();
-    Ok(Outcome::done(match offline::repair(store, &options, &Terminal::new()).map_err(not_opened)? {
+    Ok(CliOutcome::done(match offline::repair(store, &options, &Terminal::new()).map_err(not_opened)? {
         Repaired::Needless => format!("The data directory {dir} is sound, and nothing was changed\n"),
         Repaired::Done(aside) => format!(
             "The data directory {dir} is repaired. The old files and the list of findings are in {}: delete that \
@@ -66,7 +66,7 @@ pub(crate) fn repair(config: &Config) -> Result<Outcome, CliError> {
     }))
 }
 
-pub(crate) async fn compact(config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn compact(config: &Config) -> Result<CliOutcome, CliError> {
     let store = embedded_options(config)?;
     let _spinner = terminal::spinner("compacting");
     let sizes = match control::ask(&store.dir, &ControlRequest::Compact).await {
@@ -74,10 +74,10 @@ pub(crate) async fn compact(config: &Config) -> Result<Outcome, CliError> {
         Ok(CompactReply::Failed { reason }) => return Err(failed(reason)),
         Err(ControlError::NoServer { .. }) => {
             check_stopped(config)?;
-            EmbeddedStore::open(store).map_err(failed)?.without_clients().compact().await.map_err(failed)?
+            Some(EmbeddedStore::open(store).map_err(failed)?.without_clients().compact().await.map_err(failed)?)
         }
         Err(error) => return Err(error.into()),
     };
     let (before, after) = sizes.ok_or_else(|| failed(NOT_EMBEDDED))?;
-    Ok(Outcome::done(format!("The tables took {}, and now take {}\n", HumanBytes(before), HumanBytes(after))))
+    Ok(CliOutcome::done(format!("The tables took {}, and now take {}\n", HumanBytes(before), HumanBytes(after))))
 }

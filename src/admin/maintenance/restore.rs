@@ -9,7 +9,7 @@ use clap::{ArgGroup, Args};
 
 use super::directory::{check_owner, failed};
 use super::terminal;
-use crate::admin::cli::{CliError, Outcome};
+use crate::admin::cli::{CliError, CliOutcome};
 use crate::admin::config::{Config, Settings, StoreKind, parse_history, parse_partitions};
 use crate::admin::server::archive::storage;
 use crate::admin::server::restore::{MapChoice, Purpose, Restore, Restored, ahead_of_clock, block_bytes_max};
@@ -45,7 +45,7 @@ pub(crate) struct RestoreArgs {
 }
 
 impl RestoreArgs {
-    pub(crate) async fn run(&self, settings: &Settings) -> Result<Outcome, CliError> {
+    pub(crate) async fn run(&self, settings: &Settings) -> Result<CliOutcome, CliError> {
         let (config, how) = (&settings.config, "--without-atomix-maps leaves them out");
         let maps = MapChoice { is_left_out: self.without_atomix_maps, how, only: self.kept_partitions(config)? };
         if config.store == StoreKind::Embedded && !self.verify {
@@ -57,20 +57,20 @@ impl RestoreArgs {
                 let dump = open(from).map_err(|error| failed(format!("cannot read {}: {error}", from.display())))?;
                 if self.verify {
                     let summary = dump::verify(dump, block_bytes_max(config)).map_err(failed)?;
-                    return Ok(Outcome::done(format!("The dump is sound\n{summary}")));
+                    return Ok(CliOutcome::done(format!("The dump is sound\n{summary}")));
                 }
                 let restored = Restore { dump, plan: None, maps, purpose: Purpose::Command }
                     .run(settings)
                     .await
                     .map_err(failed)?;
                 let text = format!("The dump is restored into {}\n{}", destination(config), restored.summary);
-                (restored, Outcome::done(text))
+                (restored, CliOutcome::done(text))
             }
             (None, Some(url)) => self.restore_archive(url, maps, settings).await?,
             (None, None) => return Err(failed("give --from or --from-archive")),
         };
         let warnings = outcome.warning.into_iter().chain(self.warnings(&restored, config));
-        Ok(Outcome { warning: warnings.reduce(|first, second| format!("{first}; {second}")), ..outcome })
+        Ok(CliOutcome { warning: warnings.reduce(|first, second| format!("{first}; {second}")), ..outcome })
     }
 
     async fn restore_archive(
@@ -78,7 +78,7 @@ impl RestoreArgs {
         url: &str,
         maps: MapChoice,
         settings: &Settings,
-    ) -> Result<(Restored, Outcome), CliError> {
+    ) -> Result<(Restored, CliOutcome), CliError> {
         let storage =
             storage(settings, url).map_err(|reason| CliError::Argument { argument: "--from-archive", reason })?;
         let plan = Plan::of(&storage.patient(), Choice::Command(self.history), self.at).await.map_err(failed)?;
@@ -103,7 +103,7 @@ impl RestoreArgs {
             text += "The archive shows no clean stop, so the server may have accepted later writes\n";
         }
         let warning = (!plan.warnings.is_empty()).then(|| plan.warnings.join("; "));
-        Ok((restored, Outcome { warning, ..Outcome::done(text) }))
+        Ok((restored, CliOutcome { warning, ..CliOutcome::done(text) }))
     }
 
     fn warnings(&self, Restored { summary, left_out, until }: &Restored, config: &Config) -> Vec<String> {

@@ -3,7 +3,7 @@
 use super::directory::{embedded_options, failed};
 use crate::admin::cli::{CliError, warn};
 use crate::admin::config::Config;
-use crate::admin::control::{self, CallReply, ControlError, ControlRequest, Notice};
+use crate::admin::control::{self, CallReply, ControlError, ControlRequest};
 use crate::backup::archive::{Following, LineageFile};
 use crate::store::OtherDatacenters;
 use crate::store::embedded::{Backlog, offline};
@@ -44,17 +44,10 @@ fn report(reason: Option<String>) -> bool {
 }
 
 async fn of_server(config: &Config) -> Result<Option<String>, ControlError> {
-    if let CallReply::Done { result } = control::ask(&config.data_dir, &ControlRequest::Staleness).await? {
-        return control::decode_result(result);
+    match control::ask(&config.data_dir, &ControlRequest::Staleness).await? {
+        CallReply::Done { result } => control::decode_result(result),
+        CallReply::Failed { .. } => Ok(None),
     }
-    // A 0.3.0 standby reports only through its notices that it has stopped following.
-    Ok(match control::ask(&config.data_dir, &ControlRequest::Notices).await? {
-        CallReply::Done { result } => {
-            let notices: Vec<Notice> = control::decode_result(result)?;
-            notices.into_iter().find(|it| it.name == "standby").and_then(|it| it.problem)
-        }
-        CallReply::Failed { .. } => None,
-    })
 }
 
 async fn of_directory(config: &Config) -> Option<String> {

@@ -12,8 +12,8 @@ use crate::admin::cli::completions::CompletionsArgs;
 use crate::admin::cli::config_show::ConfigCommand;
 use crate::admin::cli::pbc::PbcCommand;
 use crate::admin::cli::{
-    self, CassandraCommand, Outcome, ServeArgs, bench, bucket_type, changes, del, fetch, get, help, inspect, list, map,
-    monitor, node, pbc, props, put, riak_output, search, security, status, update, watch,
+    self, CassandraCommand, CliOutcome, ServeArgs, bench, bucket_type, changes, del, fetch, get, help, inspect, list,
+    map, monitor, node, pbc, props, put, riak_output, search, security, status, update, watch,
 };
 use crate::admin::config::{Flags, Settings, Sources};
 use crate::admin::maintenance::{self, BackupArgs, ExportArgs, ImportCommand, RestoreArgs};
@@ -193,12 +193,12 @@ impl Arguments {
     }
 
     /// Runs the command. The configuration is read only where it is needed: it may be the one to replace.
-    pub(super) fn run(&self, is_riak: bool, before_serving: BeforeServing) -> Result<Outcome, Box<dyn Error>> {
+    pub(super) fn run(&self, is_riak: bool, before_serving: BeforeServing) -> Result<CliOutcome, Box<dyn Error>> {
         let settings = || self.settings();
         let config = || settings().map(|settings| settings.config);
         let data_dir = || config().map(|config| config.data_dir);
         Ok(match &self.command {
-            Command::Serve(_) => serve(&settings()?, before_serving).map(|()| Outcome::default())?,
+            Command::Serve(_) => serve(&settings()?, before_serving).map(|()| CliOutcome::default())?,
             Command::Stop => wait(node::stop(&config()?))?,
             Command::Status(args) if is_riak => wait(riak_output::status(args, &data_dir()?))?,
             Command::BucketType(command) if is_riak => wait(riak_output::bucket_type(command, &data_dir()?))?,
@@ -217,10 +217,10 @@ impl Arguments {
                 if !settings.has_file {
                     cli::warn("no configuration file was read, so only variables, flags and defaults were checked");
                 }
-                let outcome = Outcome::done("The configuration is valid\n".to_owned());
+                let outcome = CliOutcome::done("The configuration is valid\n".to_owned());
                 if is_riak { riak_output::chkconfig(outcome) } else { outcome }
             }
-            Command::Config(ConfigCommand::Show { changed }) => Outcome::done(settings()?.to_toml(*changed)),
+            Command::Config(ConfigCommand::Show { changed }) => CliOutcome::done(settings()?.to_toml(*changed)),
             Command::BucketType(command) => wait(bucket_type::run(command, &data_dir()?))?,
             Command::Props(command) => wait(props::run(command, &data_dir()?))?,
             Command::Security(command) => wait(security::run(command, &data_dir()?))?,
@@ -257,7 +257,7 @@ impl Arguments {
             Command::ManPages { dir } => {
                 let written = std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(definition(), dir));
                 written.map_err(|error| format!("cannot write the pages to {}: {error}", dir.display()))?;
-                Outcome::default()
+                CliOutcome::default()
             }
         })
     }

@@ -19,7 +19,7 @@ use crate::store::cassandra::session::{CassandraSession, ClusterOptions, Datacen
 use crate::store::cassandra::setup::{self, SetupError};
 use crate::store::cassandra::slots::{self, PLACE_FOLLOWS, SlotState};
 use crate::store::cassandra::{Behaviour, CassandraOptions, CassandraStore, Checked, SystemClock};
-use crate::store::{StoreBase, records};
+use crate::store::{RecordStore, records};
 use crate::support::receipt::StoreError;
 use crate::support::text_file;
 use crate::support::tls::{TlsClient, TlsClientFiles};
@@ -110,9 +110,6 @@ pub(crate) async fn create_missing(settings: &Settings) -> Result<bool, ServerEr
 }
 
 /// The slots of the servers.
-///
-/// # Errors
-/// When the configuration names no cluster, or the cluster does not answer.
 pub(crate) async fn slots(config: &Config) -> Result<Vec<SlotState>, ServerError> {
     slots::slots(&cluster(config)?).await.map_err(refused)
 }
@@ -123,17 +120,11 @@ pub(crate) async fn list_slots(config: &Config) -> Result<(Vec<SlotState>, Vec<S
 }
 
 /// Retires a slot of this datacenter. Returns `false` if there is no such slot, or a server has just changed it.
-///
-/// # Errors
-/// When the configuration names no cluster, or the cluster does not answer.
 pub(crate) async fn retire_slot(config: &Config, number: u32) -> Result<bool, ServerError> {
     slots::retire(&cluster(config)?, number).await.map_err(refused)
 }
 
 /// Compares all objects with their names and index entries, and repairs the differences.
-///
-/// # Errors
-/// When the configuration names no cluster, or the cluster does not answer.
 pub(crate) async fn check_cluster(config: &Config) -> Result<Checked, ServerError> {
     // A standby or a restore may repeat a write, whose index entries the check would have deleted for good.
     let store = connect_to_complete(config).await?;

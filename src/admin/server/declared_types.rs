@@ -72,7 +72,7 @@ impl DeclaredTypes {
         Ok(())
     }
 
-    /// Does the same once a standby is promoted. `made` gets the reason of a failure.
+    /// Creates the declared types once a standby is promoted. `made` gets the reason of a failure.
     pub(super) async fn create_once_open(
         &self,
         fence: &Fence,

@@ -1,8 +1,10 @@
 //! Lets health reports include values whose source may wait for the disk.
 
+use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, TryRecvError};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use crate::support::telemetry::task::spawn_blocking;
 
@@ -27,7 +29,7 @@ impl<T: Clone + Default + Send + 'static> DiskReader<T> {
     }
 
     pub(super) fn get(&self) -> T {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         if !matches!(state.overdue.as_ref().map(Receiver::try_recv), Some(Err(TryRecvError::Empty))) {
             let (sender, receiver) = mpsc::channel();
             let read = self.read.clone();
@@ -54,7 +56,7 @@ mod tests {
         let values = Mutex::new(values);
         let reader = DiskReader::new(move || {
             READS.fetch_add(1, Ordering::Relaxed);
-            values.lock().unwrap().recv().unwrap_or(0)
+            values.lock().recv().unwrap_or(0)
         });
         disk.send(1).unwrap();
         assert_eq!([reader.get(), reader.get(), reader.get()], [1; 3]);

@@ -122,7 +122,16 @@ impl FrontEnds {
         listeners.extend(riak.report.as_ref().map(|http| format!("health and metrics on {}", http.address())));
         listeners.extend(grpc.as_ref().map(|grpc| format!("maps over gRPC on {}", grpc.address())));
         let (node_name, security) = (config.node_name.clone().into(), guard.security.clone());
-        let admin = Admin { engine, maps, security, node_name, started: Instant::now(), listeners, report };
+        let admin = Admin {
+            engine,
+            maps,
+            security,
+            node_name,
+            started: Instant::now(),
+            listeners,
+            report,
+            test_key: None.into(),
+        };
         let consoles = riak.http.iter().filter(|_| settings.config.serves_riak()).map(console_url).collect();
         Ok(Self { riak, grpc, control, admin, guard, limits, data_dir: config.data_dir.clone(), consoles })
     }

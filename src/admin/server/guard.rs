@@ -14,10 +14,8 @@ use super::error::ServerError;
 use crate::admin::config::{Config, Origin, PasswordHash, Settings, StoreKind};
 use crate::admin::control::administer_script;
 use crate::api::http::MetricsToken;
-use crate::domain::dot::ActorId;
 use crate::security::{Algorithm, LoginLimits, Logins, Network, Security, TlsSupport, TrustedProxies};
-use crate::store::StoreBase;
-use crate::store::memory::MemoryStore;
+use crate::store::RecordStore;
 use crate::support::net::ProxyProtocol;
 use crate::support::text_file;
 use crate::support::tls::{Entrance, TlsFiles, TlsServer};
@@ -44,16 +42,16 @@ impl GuardFiles {
             .transpose()?;
         let commands = match may_have_users(config) {
             true => None,
-            false => run_security_file(config, &empty_draft(config).await?, None).await?.0,
+            false => run_security_file(config, &empty_draft(config), None).await?.0,
         };
         Ok(Self { tls, hangup, metrics_token, commands })
     }
 
-    /// Does the same, but tries `security_file` whenever it exists. Returns the warnings.
+    /// Reads the files, and tries `security_file` whenever it exists. Returns the warnings.
     pub(super) async fn check(config: &Config) -> Result<Vec<String>, ServerError> {
         let Self { tls, commands, .. } = Self::read(config).await?;
         let mut warnings = Vec::from_iter(expiry_warning(tls.as_ref()));
-        let draft = empty_draft(config).await?;
+        let draft = empty_draft(config);
         if commands.is_some() || config.security_file.exists() {
             warnings.extend(run_security_file(config, &draft, commands).await?.1);
         }
@@ -72,8 +70,8 @@ fn expiry_warning(tls: Option<&TlsServer>) -> Option<String> {
 }
 
 /// Security without users, whose changes are not stored.
-async fn empty_draft(config: &Config) -> Result<Security, ServerError> {
-    Ok(load_security(config, Arc::new(MemoryStore::new(ActorId(0)))).await?.draft())
+fn empty_draft(config: &Config) -> Security {
+    Security::empty_draft(algorithm(config), tls_support(config))
 }
 
 /// The protection that all front ends share.
@@ -91,12 +89,14 @@ impl Guard {
     pub(super) async fn new(
         settings: &Settings,
         files: GuardFiles,
-        store: Arc<dyn StoreBase>,
+        store: Arc<dyn RecordStore>,
     ) -> Result<Self, ServerError> {
         let config = &settings.config;
         let GuardFiles { tls, hangup, metrics_token, mut commands } = files;
-        let is_fenced = store.abilities().enter().is_err();
-        let security = load_security(config, store).await?;
+        let is_fenced = store.fence().cause().is_some();
+        let security = Security::load(store, algorithm(config), tls_support(config))
+            .await
+            .map_err(|cause| failed(config, cause))?;
         if !settings.config.allow_anonymous {
             // A file without `enable` must store nothing, because the corrected file would no longer be read.
             let draft = security.draft();
@@ -200,24 +200,23 @@ fn failed(config: &Config, cause: crate::security::SecurityError) -> ServerError
     ServerError::Security { data_dir: config.data_dir.clone(), cause }
 }
 
-/// Reads users, groups, sources and grants from the store.
-async fn load_security(config: &Config, store: Arc<dyn StoreBase>) -> Result<Security, ServerError> {
-    let algorithm = match config.password_hash {
+fn algorithm(config: &Config) -> Algorithm {
+    match config.password_hash {
         PasswordHash::Pbkdf2 => Algorithm::PBKDF2,
         PasswordHash::Argon2id => Algorithm::ARGON2ID,
-    };
-    let tls = match tls_files(config) {
+    }
+}
+
+fn tls_support(config: &Config) -> TlsSupport {
+    match tls_files(config) {
         None => TlsSupport::None,
         Some(TlsFiles { authorities: None, .. }) => TlsSupport::ServerOnly,
         Some(_) => TlsSupport::Mutual,
-    };
-    Security::load(store, algorithm, tls).await.map_err(|cause| failed(config, cause))
+    }
 }
 
 fn trusted_proxies(settings: &Settings) -> TrustedProxies {
-    TrustedProxies(
-        settings.config.trusted_networks().filter_map(|(address, bits)| Network::new(address, bits)).collect(),
-    )
+    TrustedProxies(settings.config.trusted_networks().map(Network::from).collect())
 }
 
 /// The PROXY protocol, for the listeners that have it.

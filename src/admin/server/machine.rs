@@ -8,9 +8,6 @@ use sysinfo::{ProcessesToUpdate, System};
 use super::error::ServerError;
 
 /// A random number.
-///
-/// # Errors
-/// When the system has none.
 pub(super) fn random() -> Result<u128, ServerError> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).map_err(ServerError::Random)?;

@@ -46,6 +46,7 @@ use crate::engine::{Engine, EngineOptions, SearchSettings};
 use crate::search::{Search, SearchOptions};
 use crate::store::SEARCH_DIR;
 use crate::store::maps::MapStore;
+use crate::support::telemetry::registry;
 
 pub(crate) use self::cassandra::{check_cluster, retire_slot};
 pub use self::error::ServerError;
@@ -75,7 +76,9 @@ pub(crate) fn runtime(config: &Config) -> io::Result<(Runtime, Arc<Idleness>)> {
     };
     let idleness = Arc::new(Idleness::new(threads));
     let (resting, rising) = (idleness.clone(), idleness.clone());
+    let registry = registry::current();
     let runtime = Builder::new_multi_thread()
+        .on_thread_start(move || registry::join(registry.clone()))
         .worker_threads(threads)
         // With small batches of events, the work is spread over the threads sooner.
         .max_io_events_per_tick(32)

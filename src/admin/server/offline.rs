@@ -12,9 +12,6 @@ use crate::engine::{DeleteMode, Engine, EngineOptions};
 use crate::store::embedded::Idleness;
 
 /// Opens the configured store, works on it, and closes it.
-///
-/// # Errors
-/// When the store cannot be opened.
 pub(crate) async fn with_engine<T>(
     settings: &Settings,
     work: impl AsyncFnOnce(&Engine) -> T,

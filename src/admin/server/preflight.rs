@@ -55,9 +55,6 @@ impl Preflight {
 
 /// Reads the files that a configuration names. It binds nothing, connects to nothing and writes nothing. Returns
 /// the warnings that a first start would log.
-///
-/// # Errors
-/// The first fault.
 pub(crate) async fn check_config(settings: &Settings) -> Result<Vec<String>, ServerError> {
     let config = &settings.config;
     check_riak_files(settings).map_err(ServerError::Installation)?;

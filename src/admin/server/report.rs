@@ -40,7 +40,7 @@ impl Parts {
     /// The report on these parts.
     pub(super) fn into_report(self, config: &Config, limits: ConnectionLimits, writes_archive: bool) -> Report {
         let (engine, maps) = (self.engine.clone(), self.maps.clone());
-        let store = move || engine.problem().or_else(|| Some(maps.as_ref()?.failure()?.to_string()));
+        let store = move || engine.outage().map(|it| it.reason).or_else(|| Some(maps.as_ref()?.failure()?.to_string()));
         let mut checks: Vec<(_, Look)> = vec![("store", Box::new(store))];
         if let Some(group) = self.group.clone() {
             checks.push(("group", Box::new(move || group.status().problem)));
@@ -61,7 +61,6 @@ impl Parts {
                 .chain(connection_limit::notices())
                 .chain(datacenter_notices(&engine))
                 .chain(wall_clock::notice())
-                .chain(engine.expiry_notice())
                 .chain(search.iter().flat_map(Search::notices))
                 .collect()
         });

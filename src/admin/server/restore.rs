@@ -17,7 +17,7 @@ use crate::engine::Loader;
 use crate::store::cassandra::slots::Usage;
 use crate::store::embedded::offline::Staging;
 use crate::store::embedded::{OpenError, without_space_needed};
-use crate::store::{Store, StoreBase, records};
+use crate::store::{Control, Store, records};
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::task::spawn_blocking;
 
@@ -116,8 +116,6 @@ impl MapChoice {
 }
 
 impl Restore<'_> {
-    /// # Errors
-    /// The text for the user.
     pub(crate) async fn run(self, settings: &Settings) -> Result<Restored, String> {
         match settings.config.store {
             StoreKind::Embedded => self.into_directory(&settings.config).await,

@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::admin::control::{StandbyFeeder, StandbyPhase, StandbyProgress, StandbyRequest};
 use crate::api::grpc::{self, FeedLogin, FeedOptions, FeedPhase, FeedProgress};
@@ -24,12 +26,8 @@ struct Feed {
 }
 
 impl Feeds {
-    fn standbys(&self) -> MutexGuard<'_, BTreeMap<String, FeedProgress>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn begin(&self, to: &str) -> Feed {
-        self.standbys().insert(to.to_owned(), FeedProgress::default());
+        self.0.lock().insert(to.to_owned(), FeedProgress::default());
         Feed { feeds: self.clone(), to: to.to_owned() }
     }
 
@@ -42,20 +40,20 @@ impl Feeds {
                 Measure::labelled(&metrics::STANDBY_ACKNOWLEDGED, to.clone(), progress.acknowledged),
             ]
         };
-        self.standbys().iter().flat_map(of_standby).collect()
+        self.0.lock().iter().flat_map(of_standby).collect()
     }
 }
 
 impl Feed {
     fn note(&self, progress: &FeedProgress) {
-        self.feeds.standbys().insert(self.to.clone(), progress.clone());
+        self.feeds.0.lock().insert(self.to.clone(), progress.clone());
     }
 }
 
 impl Drop for Feed {
     fn drop(&mut self) {
         // The standby stays in the metrics, so that operators notice the end of its feed.
-        if let Some(progress) = self.feeds.standbys().get_mut(&self.to) {
+        if let Some(progress) = self.feeds.0.lock().get_mut(&self.to) {
             progress.phase = FeedPhase::Connecting;
         }
     }

@@ -15,12 +15,11 @@ use crate::store::FenceReason;
 use crate::store::cassandra::CassandraStore;
 use crate::store::embedded::{Backlog, Durability, EmbeddedStore, Idleness};
 use crate::store::maps::MapStore;
-use crate::store::{Fence, Store, StoreBase, records};
+use crate::store::{Control, Fence, Store, records};
 use crate::support::fault;
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::task::AbortOnDropHandle;
 
-/// An open store.
 pub(super) struct OpenStore {
     kind: Kind,
     backlog: Option<Arc<Backlog>>,
@@ -45,8 +44,8 @@ impl OpenStore {
         let of_directory = Arc::new(Backlog::new(&config.data_dir, config.archive_backlog_bytes_max));
         let backlog = (!config.archive_url.is_empty()).then(|| of_directory.clone());
         // Writes pay for a fence only if it can ever be closed.
-        let needed =
-            Some(fence.clone()).filter(|_| !serves || backlog.is_some() || !config.standby_of_archive.is_empty());
+        let can_close = !serves || backlog.is_some() || !config.standby_of_archive.is_empty();
+        let needed = if can_close { fence.clone() } else { Arc::default() };
         let kind = match config.store {
             StoreKind::Embedded => {
                 Kind::Embedded(Arc::new(open_embedded(config, idleness, backlog.clone())?.behind(needed)))

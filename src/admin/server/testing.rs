@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
 use tempfile::TempDir;
@@ -11,6 +12,7 @@ use tokio::sync::mpsc;
 use super::host::Host;
 use super::{runtime, serve_for};
 use crate::admin::config::{Flags, Settings};
+use crate::support::telemetry::registry;
 
 /// A server for the tests of your program. It runs on threads of its own, so a test may be async or not. It takes no
 /// signals, prints nothing, and logs through `tracing`. Dropping the handle stops it.
@@ -66,6 +68,7 @@ impl TestServer {
 
         let ((ready, addresses), (stop, stopped)) = (std::sync::mpsc::channel(), mpsc::channel(1));
         let thread = thread::Builder::new().name("ombak".to_owned()).spawn(move || {
+            registry::join(Arc::default());
             let (runtime, idleness) = runtime(&settings.config)?;
             let served = serve_for(Host::Program { ready, stop: stopped }, &settings, idleness);
             runtime.block_on(Box::pin(served)).map_err(io::Error::other)

@@ -4,7 +4,7 @@ use tonic::codegen::http::{HeaderValue, Response};
 use tonic::{Code, Status};
 
 use super::header;
-use crate::domain::atomix::Refusal;
+use crate::domain::atomix::NotServing;
 use crate::engine::atomix::MapError;
 use crate::support::receipt::{Receipt, StoreError};
 
@@ -35,10 +35,10 @@ pub(super) fn status(error: &MapError) -> Status {
 }
 
 /// The status for a request that a member of a group has not begun.
-pub(super) fn refused(refusal: &Refusal, term: u64) -> Status {
+pub(super) fn refused(refusal: &NotServing, term: u64) -> Status {
     let mut status = Status::unavailable(refusal.to_string());
     header::put_term(status.metadata_mut(), term);
-    if let Refusal::NotPrimary(Some(address)) = refusal {
+    if let NotServing::NotPrimary(Some(address)) = refusal {
         header::put_primary(status.metadata_mut(), address);
     }
     status

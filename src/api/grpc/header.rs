@@ -13,7 +13,7 @@ use crate::group::Call;
 
 /// The metadata that identifies a server's data directory.
 const NODE_METADATA: &str = "ombak-node";
-/// That of the receiver, within a group.
+/// The incarnation of the receiver, within a group.
 const TO_METADATA: &str = "ombak-to";
 /// A request with this one says that it comes from the primary of a group.
 pub(super) const TERM_METADATA: &str = "ombak-term";

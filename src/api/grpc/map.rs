@@ -70,7 +70,7 @@ impl MapServer {
         response
     }
 
-    /// The same with a value, for which `memory` was taken.
+    /// An answer with a value, for which `memory` was taken.
     fn answer_within<T>(&self, term: Option<u64>, message: T, mut memory: Allowance) -> Response<T> {
         let mut response = self.answer(term, message);
         large_answers::hold(response.extensions_mut(), memory.hand_over());

@@ -1,7 +1,8 @@
 //! Shows the requests of `MapService` to monitors and `ombak top`. Only their functions have them decoded.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tonic::Request;
 
 use super::generated::atomix::pb::headers::RequestHeader;
@@ -19,7 +20,7 @@ pub(super) struct Monitored(Arc<Mutex<Option<Sighting>>>);
 impl Monitored {
     /// What was [noted](note), or else a request without names.
     pub(super) fn take(&self) -> Sighting {
-        let noted = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let noted = self.0.lock().take();
         noted.unwrap_or_else(|| Sighting::of(None, None, true, String::new))
     }
 }
@@ -43,6 +44,5 @@ pub(super) fn note<T>(request: &Request<T>, parts: fn(&T) -> Parts<'_>) {
         let (namespace, name, key) = (short(namespace), short(name), short(key.as_bytes()));
         format!("namespace:{namespace:?},name:{name:?},partition:{partition},key:{key:?}{}", value.unwrap_or_default())
     };
-    *noted.lock().unwrap_or_else(PoisonError::into_inner) =
-        Some(Sighting::of(Some((namespace, name)), Some(key.as_bytes()), true, text));
+    *noted.lock() = Some(Sighting::of(Some((namespace, name)), Some(key.as_bytes()), true, text));
 }

@@ -17,7 +17,7 @@ use crate::support::net::{Caller, Protocol};
 use crate::support::telemetry::clients::Running;
 use crate::support::telemetry::monitor;
 use crate::support::telemetry::request::{RequestInfo, RequestLog, RequestTrace, TraceContext};
-use crate::support::telemetry::requests::{Meter, Outcome, RequestKinds};
+use crate::support::telemetry::requests::{Meter, RequestKinds, RequestOutcome};
 use crate::support::telemetry::task::caught;
 use crate::support::telemetry::work::counted;
 
@@ -88,7 +88,7 @@ where
             let (answer, work) = counted(trace.span(), Some(trace.began()), caught("a gRPC request", answer)).await;
             let answer = answer.unwrap_or_else(|panicked| Ok(Status::internal(panicked.to_string()).into_http()))?;
             // An error has its status among the headers. Other answers have it after the body.
-            let outcome = Outcome::of(!answer.headers().contains_key("grpc-status"));
+            let outcome = RequestOutcome::of(!answer.headers().contains_key("grpc-status"));
             let now = Instant::now();
             running.iter().for_each(Running::count);
             let _answered = meter.answered(now, outcome, &work);

@@ -23,7 +23,7 @@ use crate::support::receipt::Receipt;
 use crate::support::telemetry::clients::Running;
 use crate::support::telemetry::monitor::{self, NAME_BYTES_MAX, Sighting};
 use crate::support::telemetry::request::{RequestInfo, RequestLog, RequestTrace, Sequel, TraceContext, log_refusal};
-use crate::support::telemetry::requests::{Meter, Outcome};
+use crate::support::telemetry::requests::{Meter, RequestOutcome};
 use crate::support::telemetry::task::caught;
 use crate::support::telemetry::top::busiest;
 use crate::support::telemetry::top::snapshot::bucket_text;
@@ -78,7 +78,7 @@ pub(super) async fn answer<A: Api>(
         count_for_top(&label, &held, &at_work);
     }
     let answered = answered.unwrap_or_else(|panicked| Err(panicked.into()));
-    let outcome = Outcome::of(answered.is_ok());
+    let outcome = RequestOutcome::of(answered.is_ok());
     let mut reason = held.failed_part.take().map(|(reason, severity)| {
         log_refusal(&reason, severity, info);
         reason

@@ -90,9 +90,6 @@ impl Guests {
     }
 
     /// Checks that the request does not come from a page of another origin.
-    ///
-    /// # Errors
-    /// When it does.
     pub(super) fn check_origin(&self, head: &Head) -> Result<(), HttpError> {
         let header = |name: &str| head.headers.get(name).map(|value| value.to_str().unwrap_or("null"));
         let own = authority(head).map(|authority| Origin::new(self.is_secure, &authority));

@@ -22,14 +22,21 @@ pub(super) enum Framing {
     /// Between requests.
     #[default]
     Rest,
-    /// In a head.
     Head(Head),
     /// In a body, or in a chunk with the line end after it. This has the number of bytes that are left.
-    Data { left: u64, is_chunk: bool },
+    Data {
+        left: u64,
+        is_chunk: bool,
+    },
     /// In the line before a chunk.
-    ChunkSize { size: u64, is_read: bool },
+    ChunkSize {
+        size: u64,
+        is_read: bool,
+    },
     /// In the lines after the last chunk. This has the length of the current line.
-    Trailer { length: usize },
+    Trailer {
+        length: usize,
+    },
     /// In a damaged head. All further bytes are replaced with line ends.
     Spoilt,
     /// The bytes are not followed any more. They are HTTP/2, or the library refuses them.

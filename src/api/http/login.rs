@@ -16,9 +16,6 @@ pub(super) enum NoLogin {
 }
 
 /// Logs a client in by its header `Authorization`.
-///
-/// # Errors
-/// When it sends no valid login.
 pub(super) async fn log_in(logins: &Logins, is_secure: bool, head: &Head) -> Result<Access, NoLogin> {
     if !is_secure {
         head.caller.log_plain_text();

@@ -23,7 +23,7 @@ use crate::domain::precondition::Unmet;
 use crate::engine::{EngineError, FeedError, InspectError, WatchError};
 use crate::search::{IndexError, SearchError};
 use crate::security::NoAccess;
-use crate::support::receipt::{ErrorClass, RefusedFor, StoreError};
+use crate::support::receipt::{ErrorClass, StoreError};
 use crate::support::telemetry::request::Severity;
 use crate::support::telemetry::task::Panicked;
 
@@ -78,7 +78,7 @@ codes! {
 }
 
 /// Why a request is refused.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 #[error("{detail}")]
 pub(super) struct Problem {
     code: Code,
@@ -139,48 +139,34 @@ impl Problem {
     }
 
     fn of_engine(error: &EngineError) -> Self {
-        let worded = |code, detail: &dyn Display| Self { severity: error.severity(), ..Self::new(code, detail) };
-        let code = match error {
+        let code = match error.class() {
+            ErrorClass::Invalid => Code::INVALID,
+            ErrorClass::NoSuchType => Code::NO_SUCH_TYPE,
+            ErrorClass::WrongType => Code::WRONG_TYPE,
+            ErrorClass::NotPresent => Code::NOT_PRESENT,
+            ErrorClass::ResponseTooLarge => Code::TOO_LARGE,
+            ErrorClass::Fault => Code::FAULT,
+            ErrorClass::KeyReused => Code::KEY_REUSED,
+            ErrorClass::Conflict => Code::CONFLICT,
+            ErrorClass::OverLimit => Code::OVER_LIMIT,
+            ErrorClass::Unavailable => Code::UNAVAILABLE,
+            ErrorClass::Uncertain => Code::UNCERTAIN,
+        };
+        let detail = match error {
             EngineError::Update(UpdateError::MemberNotPresent(member)) => {
-                return worded(Code::NOT_PRESENT, &format_args!("the set has no member `{}`", quoted(member)));
+                format!("the set has no member `{}`", quoted(member))
             }
             EngineError::Update(UpdateError::FieldNotPresent(field)) => {
-                return worded(Code::NOT_PRESENT, &format_args!("the map has no such field `{}`", quoted(&field.name)));
+                format!("the map has no such field `{}`", quoted(&field.name))
             }
             EngineError::Index(error) => {
-                let failures: Vec<_> = error.0.iter().take(FAILURES_SHOWN_MAX).map(index_reason).collect();
-                return worded(Code::INVALID, &failures.join("; "));
+                error.0.iter().take(FAILURES_SHOWN_MAX).map(index_reason).collect::<Vec<_>>().join("; ")
             }
-            EngineError::ValueTooLarge => {
-                return worded(Code::TOO_LARGE, &format_args!("{error}: read the object in parts"));
-            }
-            EngineError::Props(error) => return worded(Code::INVALID, &props_reasons(error).join("; ")),
-            EngineError::NoSuchType => Code::NO_SUCH_TYPE,
-            EngineError::UpdateLimit(_)
-            | EngineError::KeyTooLarge { .. }
-            | EngineError::BucketTooLarge { .. }
-            | EngineError::Object(ObjectError::TooLarge(_)) => Code::OVER_LIMIT,
-            EngineError::Update(UpdateError::CounterOverflow | UpdateError::FieldExists)
-            | EngineError::Object(_)
-            | EngineError::Quorum(_)
-            | EngineError::Precommit(_)
-            | EngineError::ConsistentUnavailable
-            | EngineError::MustAllowMult => Code::CONFLICT,
-            EngineError::NoDataType | EngineError::DataTypeMismatch { .. } => Code::WRONG_TYPE,
-            EngineError::Context(_) | EngineError::TooManyActors(_) => Code::INVALID,
-            EngineError::Store(StoreError::RefusedBefore { fault: RefusedFor::NotPresent }) => Code::NOT_PRESENT,
-            EngineError::Store(error) => match error.class() {
-                ErrorClass::Invalid => Code::INVALID,
-                ErrorClass::KeyReused => Code::KEY_REUSED,
-                ErrorClass::Conflict => Code::CONFLICT,
-                ErrorClass::OverLimit => Code::OVER_LIMIT,
-                ErrorClass::Unavailable => Code::UNAVAILABLE,
-                ErrorClass::Uncertain => Code::UNCERTAIN,
-            },
-            EngineError::Timeout => Code::UNAVAILABLE,
-            EngineError::LaterRelease { .. } | EngineError::Random(_) => Code::FAULT,
+            EngineError::ValueTooLarge => format!("{error}: read the object in parts"),
+            EngineError::Props(error) => props_reasons(error).join("; "),
+            _ => error.with_setting(),
         };
-        worded(code, &error.with_setting())
+        Self { severity: error.severity(), ..Self::new(code, detail) }
     }
 }
 

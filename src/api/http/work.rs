@@ -1,10 +1,11 @@
 //! Tells the stream below a connection about its requests. The stream itself only sees bytes.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use super::spelling::Spellings;
@@ -59,7 +60,7 @@ impl InWork {
 
     /// The spellings, if the next write begins with a head that needs them.
     pub(super) fn take_spellings(&self) -> Option<Spellings> {
-        self.0.spellings.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.0.spellings.lock().take()
     }
 
     /// Whether there are no requests in work.
@@ -123,7 +124,7 @@ impl AtWork {
         while self.known.is_unflushed.load(Ordering::Relaxed) {
             self.known.flushed.notified().await;
         }
-        *self.known.spellings.lock().unwrap_or_else(PoisonError::into_inner) = Some(spellings);
+        *self.known.spellings.lock() = Some(spellings);
     }
 
     /// Counts a piece of the answer until the client has taken it.

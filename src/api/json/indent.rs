@@ -24,9 +24,6 @@ impl Serialize for Indented<'_> {
 }
 
 /// The same JSON with a line for each item, and the members of objects in the order of their names.
-///
-/// # Errors
-/// When it is not JSON.
 pub(crate) fn indented(json: &[u8]) -> Result<String, Error> {
     let text = str::from_utf8(json).map_err(Error::custom)?;
     serde_json::to_string_pretty(&Indented(Raw::new(text).map_err(Error::custom)?))

@@ -18,12 +18,12 @@ pub(crate) mod value;
 /// The spellings that are read and written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dialect {
-    /// Those of Riak's HTTP API. It has none for bytes that are not UTF-8.
+    /// The JSON forms of Riak's HTTP API. There is no form for bytes that are not UTF-8.
     Riak,
-    /// Those of Riak, and also: base64 for any bytes, `true` and `false` for flags, `adds` and `removes`, a member
+    /// Riak's forms, and also: base64 for any bytes, `true` and `false` for flags, `adds` and `removes`, a member
     /// or a list after each verb of a set, numbers and booleans as the texts of members and registers, and strings of
     /// digits as integers.
     Extended,
-    /// Those of `Extended`, for clients whose numbers are floats: an integer beyond 2^53 - 1 is written as a string.
+    /// The forms of `Extended`, for clients whose numbers are floats: an integer beyond 2^53 - 1 is written as a string.
     Web,
 }

@@ -110,9 +110,6 @@ impl PeekedFrame<'_> {
 impl FrameCodec {
     /// Looks at the first frame in the buffer without consuming it. Returns `None` if it has not arrived whole. This is
     /// cheaper than decoding, because it makes no handle on the buffer.
-    ///
-    /// # Errors
-    /// The same as those of `decode`.
     pub fn peek<'a>(&self, buffer: &'a [u8]) -> Result<Option<PeekedFrame<'a>>, FrameError> {
         let Some(length_bytes) = self.announced(buffer)? else {
             return Ok(None);

@@ -41,7 +41,7 @@ pub(crate) fn known_change(given: Vec<(String, Term)>, props: &BucketProps) -> R
         given.into_iter().filter(|(name, value)| name != "name" && !(name == "active" && value.is_atom("true")))
     {
         match Property::from_term(&name, value) {
-            property if property.is_unknown() && !props.others.contains_key(&name) => {
+            property if property.is_unknown() && !props.extensions.inert.contains_key(&name) => {
                 unknown.push(PropertyError::new(&name, Reason::Atom("unknown_property")));
             }
             property => properties.push(property),

@@ -109,12 +109,15 @@ pub(crate) fn to_message(props: &BucketProps) -> RpbBucketProps {
             | Property::NodeConfirms(_)
             | Property::SyncOnWrite(_)
             | Property::StatTracked(_)
+            | Property::ExpireAfterMs(_)
+            | Property::ExpireAtField(_)
+            | Property::ChangesRetentionMs(_)
             | Property::Other(..)
             | Property::Unfit(_) => {}
         }
     }
     // Riak 3.2 lacks these three fields, so they are sent only if one of them differs from its default.
-    message.aae_tree_exclude = props.others.get(AAE_TREE_EXCLUDE).and_then(|value| value.parse().ok());
+    message.aae_tree_exclude = props.extensions.inert.get(AAE_TREE_EXCLUDE).and_then(|value| value.parse().ok());
     if (props.node_confirms, props.sync_on_write, message.aae_tree_exclude) != (0, SyncOnWrite::Backend, None) {
         message.node_confirms = Some(props.node_confirms);
         message.sync_on_write = Some(props.sync_on_write.name().into());

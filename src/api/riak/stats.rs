@@ -238,7 +238,6 @@ fn spread_us(times: &Distribution) -> [(&'static str, u64); 5] {
     spread(times, Distribution::us_of, (times.seconds() * 1e6) as u64)
 }
 
-/// The spread of sizes.
 fn spread_of_sizes(sizes: &Distribution) -> [(&'static str, u64); 5] {
     spread(sizes, Distribution::size_of, sizes.sum())
 }

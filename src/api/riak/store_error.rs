@@ -21,9 +21,7 @@ pub(crate) fn riak_text(error: &StoreError) -> Option<String> {
         StoreError::Unanswered { .. } => "timeout".into(),
         StoreError::Overloaded => "overload".into(),
         StoreError::TooLarge { size_bytes_max } => format!("{{too_large,{size_bytes_max}}}"),
-        _ => {
-            let StoreError::Shortfall { quorum, wanted, had } = *error else { return None };
-            format!("{{{quorum}_val_unsatisfied,{wanted},{had}}}")
-        }
+        StoreError::Shortfall { quorum, wanted, had } => format!("{{{quorum}_val_unsatisfied,{wanted},{had}}}"),
+        _ => return None,
     })
 }

@@ -12,7 +12,6 @@ pub(crate) const LIST_BUCKETS_TIMEOUT_DEFAULT: Duration = Duration::from_secs(48
 pub struct Listings {
     /// Buckets in one reply.
     pub buckets: bool,
-    /// Buckets as a stream.
     pub buckets_stream: bool,
     /// The keys of a bucket.
     pub keys: bool,

@@ -38,14 +38,14 @@ pub(super) struct Promotion {
     pub(super) time: Moment,
 }
 
-/// The former primary answers with this at once. Its last writes may take long.
+/// The former primary writes this as soon as it sees the promotion, because uploading its last writes may take long.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Ending {}
 
-/// It writes this once the archive has all its writes.
+/// The former primary writes this once the archive has all its writes.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct End {
-    /// That of its last write.
+    /// The position of its last write.
     pub(super) position: u64,
     /// The promotion that it has seen. A standby of 0.3.0 may have overwritten the marker since.
     pub(super) promotion: Option<Promotion>,

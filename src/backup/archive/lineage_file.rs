@@ -4,7 +4,8 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::error::ArchiveError;
 use super::lineage::Lineage;
@@ -52,7 +53,7 @@ impl LineageFile {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Lineage>> {
-        self.lineage.lock().unwrap_or_else(PoisonError::into_inner)
+        self.lineage.lock()
     }
 
     pub(crate) fn exists(&self) -> bool {
@@ -76,7 +77,7 @@ impl LineageFile {
     /// The change takes effect in this process even if it cannot be saved.
     pub(super) fn update(&self, change: impl FnOnce(&mut Option<Lineage>)) -> Result<(), ArchiveError> {
         block_in_place(|| {
-            let _saving = self.saving.lock().unwrap_or_else(PoisonError::into_inner);
+            let _saving = self.saving.lock();
             change(&mut self.lock());
             match self.get() {
                 Some(lineage) => write(&self.dir, &lineage),

@@ -1,9 +1,10 @@
 //! The handle through which startup, commands and metrics reach a server's failover role.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{SetOnce, mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -104,7 +105,7 @@ impl Roles {
 
     /// Registers a command that must be told if the server stops with unarchived writes.
     pub(crate) fn on_unarchived_writes(&self, listener: StopListener) {
-        self.stop_listeners.lock().unwrap_or_else(PoisonError::into_inner).push(listener);
+        self.stop_listeners.lock().push(listener);
     }
 
     /// Tells those commands what the archive lacks after [`Self::stop`] was cut short.
@@ -116,11 +117,7 @@ impl Roles {
             "the server has stopped, but its archive {lack}. Keep the data directory, and start the server again when \
              it can reach the archive"
         );
-        self.stop_listeners
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .drain(..)
-            .for_each(|listener| listener(&text));
+        self.stop_listeners.lock().drain(..).for_each(|listener| listener(&text));
     }
 
     /// Ends the reports about the archives that the server has left, and returns their URLs.
@@ -196,12 +193,12 @@ mod tests {
     use super::*;
     use crate::backup::archive::lineage_file::LineageFile;
     use crate::domain::dot::ActorId;
-    use crate::store::memory::MemoryStore;
+    use crate::tests::SlowStore;
 
     #[test]
     fn reports_do_not_deadlock_with_status_changes() {
         let dir = tempfile::tempdir().unwrap();
-        let (store, lineage) = (Arc::new(MemoryStore::new(ActorId(1))), Arc::new(LineageFile::absent(dir.path())));
+        let (store, lineage) = (Arc::new(SlowStore::new(ActorId(1))), Arc::new(LineageFile::absent(dir.path())));
         let archive = Storage::directory("file://archive", dir.path().to_owned());
         let options = Options {
             interval: Duration::from_secs(1),

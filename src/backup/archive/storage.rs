@@ -3,10 +3,11 @@
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use rlimit::Resource;
 use tokio::time::{Instant, sleep};
 
@@ -59,9 +60,6 @@ impl Storage {
     }
 
     /// This makes no request.
-    ///
-    /// # Errors
-    /// When there are no credentials, or the options are invalid.
     pub(crate) fn s3(url: &str, options: &S3Options) -> Result<Self, String> {
         let endpoint = options.endpoint.as_deref().unwrap_or_default().trim_end_matches('/').into();
         Ok(Self { endpoint, ..Self::new(url, Arc::new(S3::new(options)?), None) })
@@ -195,7 +193,7 @@ impl Storage {
         let attempt = || async move {
             let mut found = Vec::new();
             let mut visit = |key: &str, size_bytes: u64| {
-                found.extend(parse.lock().unwrap_or_else(PoisonError::into_inner)(key, size_bytes));
+                found.extend(parse.lock()(key, size_bytes));
             };
             self.backend.list(folder, after, &mut visit).await?;
             Ok(found)

@@ -256,9 +256,6 @@ impl fmt::Display for Survey {
 }
 
 /// Reads every base and segment. What is wrong joins the faults, and the moments that need it leave the spans. `advance` hears of each.
-///
-/// # Errors
-/// When the archive cannot be reached.
 pub(crate) async fn verify(
     survey: &mut Survey,
     block_bytes_max: usize,

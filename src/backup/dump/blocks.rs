@@ -35,9 +35,6 @@ pub struct BlockWriter<W> {
 
 impl<W: Write> BlockWriter<W> {
     /// Writes the preamble.
-    ///
-    /// # Errors
-    /// When the output fails.
     pub fn new(mut out: W) -> io::Result<Self> {
         let (preamble, mut chain) = ([MAGIC, &VERSION.to_le_bytes()].concat(), Hasher::new());
         out.write_all(&preamble)?;
@@ -46,9 +43,6 @@ impl<W: Write> BlockWriter<W> {
     }
 
     /// Writes whole records as one block.
-    ///
-    /// # Errors
-    /// When the output fails.
     pub fn write(&mut self, records: &[u8]) -> io::Result<()> {
         let frame = self.compressor.compress(records)?;
         self.write_header((frame.len(), crc32fast::hash(&frame)), records.len())?;

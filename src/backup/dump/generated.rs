@@ -7,7 +7,6 @@ include!(concat!(env!("OUT_DIR"), "/ombak.dump.rs"));
 pub(super) const RECORD_KEY: u8 = 0x0a;
 
 impl Manifest {
-    /// Counts a record.
     pub(super) fn count(&mut self, kind: &record::Kind) {
         match kind {
             record::Kind::MapEntry(_) => self.map_entries += 1,

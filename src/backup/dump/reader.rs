@@ -25,9 +25,6 @@ use crate::store::records;
 const NAMED_MAPS_MAX: usize = 10;
 
 /// Reads a whole dump whose blocks have at most `block_bytes_max`.
-///
-/// # Errors
-/// At the first fault.
 pub fn verify(input: impl Read, block_bytes_max: usize) -> Result<Summary, DumpError> {
     let mut reader = Reader::open(input, block_bytes_max)?;
     while reader.next()?.is_some() {}

@@ -43,7 +43,7 @@ pub(crate) struct Loaded {
 /// Refuses a store that has more than a first start leaves in it.
 pub(crate) async fn check_empty(mut snapshot: Box<dyn Snapshot>) -> Result<(), DumpError> {
     let is_data = |(name, value): &(Bytes, Bytes)| records::is_dumped(name) && !is_initial_record(name, value);
-    let found = if let Some((name, _)) = snapshot.next().await? {
+    let found = if let Some((name, _)) = snapshot.next_object().await? {
         shown_object(&name)
     } else if !snapshot.map_partitions().await?.is_empty() {
         "Atomix maps".to_owned()
@@ -169,7 +169,7 @@ impl Target {
     pub(crate) async fn settle(&mut self, ObjectName { bucket, .. }: &ObjectName) -> Result<(), StoreError> {
         if bucket.bucket_type != self.settled && !bucket.is_default_type() {
             let bucket_type = Bytes::copy_from_slice(&bucket.bucket_type);
-            self.store.settle_type(&bucket_type, 0).await?;
+            self.store.mode().settle_type(&bucket_type, 0).await?;
             self.settled = bucket_type;
         }
         Ok(())

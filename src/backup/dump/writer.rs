@@ -117,7 +117,7 @@ impl Encoder {
         }
         let mut last = None;
         while let Some((name, object)) =
-            self.snapshot.next_within(&mut self.memory).await.map_err(|cause| after(last.as_ref(), cause))?
+            self.snapshot.next(&mut self.memory, &|_| None).await.map_err(|cause| after(last.as_ref(), cause))?
         {
             self.push_object(&name, object).await?;
             last = Some(name);

@@ -16,7 +16,7 @@ pub(crate) use page::{Change, KeyPage, KeyState, PageLimits};
 pub(crate) use partition::Partition;
 pub use partition::{Partitions, fnv1a_32};
 pub(crate) use partition_set::PartitionSet;
-pub(crate) use standing::{Refusal, Role, Standing, Verdict};
+pub(crate) use standing::{NotServing, Role, Standing, Verdict};
 
 /// The name of a map. Two maps are the same if all four parts are equal (`atomix.md#partitions`).
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -41,7 +41,6 @@ impl MapName {
 /// A key of a map.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MapKey {
-    /// The map.
     pub map: MapName,
     /// The key. It is text, since the protocol has no other keys, and may be empty.
     pub key: Bytes,
@@ -99,7 +98,6 @@ impl MapEntry {
 /// A value as clients see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Versioned {
-    /// The value.
     pub value: Bytes,
     /// Its version, from 1.
     pub version: u64,

@@ -9,7 +9,6 @@ use super::{Digest, MapEntry, MapKey};
 pub struct Change {
     /// Its number in the order of changes.
     pub position: u64,
-    /// The key.
     pub key: MapKey,
     /// The entry that was written.
     pub entry: MapEntry,
@@ -61,7 +60,6 @@ impl Change {
 /// Some keys of a partition with their digests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyPage {
-    /// The keys.
     pub keys: Vec<KeyState>,
     /// Where the next page begins. It is empty after the last page. Only the same store can read it.
     pub next: Bytes,
@@ -70,7 +68,6 @@ pub struct KeyPage {
 /// A key with the digest of its entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyState {
-    /// The key.
     pub key: MapKey,
     /// Its entry's digest.
     pub digest: Digest,

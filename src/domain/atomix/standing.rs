@@ -20,7 +20,7 @@ pub(crate) enum Role {
 
 /// Why a member serves no client. The request was not begun.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub(crate) enum Refusal {
+pub(crate) enum NotServing {
     /// It has the address of the primary, if there is one. Clients know this text (`atomix.md#failures`).
     #[error("not the primary")]
     NotPrimary(Option<String>),
@@ -53,7 +53,7 @@ pub(crate) struct Standing {
     pub(crate) term: u64,
     pub(crate) role: Role,
     /// Only a primary has none.
-    pub(crate) refusal: Option<Refusal>,
+    pub(crate) refusal: Option<NotServing>,
     /// Until this time, no other member can be the primary.
     pub(crate) lease_until: Duration,
     /// For each partition, the position up to which all backups in sync have the changes on disk.
@@ -67,7 +67,7 @@ impl Default for Standing {
         Self {
             term: 0,
             role: Role::Outside,
-            refusal: Some(Refusal::NotPrimary(None)),
+            refusal: Some(NotServing::NotPrimary(None)),
             lease_until: Duration::ZERO,
             committed: Vec::new(),
             version_floor: 0,
@@ -77,17 +77,17 @@ impl Default for Standing {
 
 impl Standing {
     /// Returns the term in which a client's request may begin.
-    pub(crate) fn admit(&self, now: Duration) -> Result<u64, Refusal> {
+    pub(crate) fn admit(&self, now: Duration) -> Result<u64, NotServing> {
         match &self.refusal {
             Some(refusal) => Err(refusal.clone()),
-            None if now >= self.lease_until => Err(Refusal::NoLease),
+            None if now >= self.lease_until => Err(NotServing::NoLease),
             None => Ok(self.term),
         }
     }
 
     /// Judges a request of a term that has made or seen the changes of a partition up to a position.
     pub(crate) fn verdict(&self, term: u64, partition: Partition, position: u64, now: Duration) -> Verdict {
-        let answers = matches!(self.refusal, None | Some(Refusal::HandingOver));
+        let answers = matches!(self.refusal, None | Some(NotServing::HandingOver));
         match self.committed.get(partition.index()) {
             Some(committed) if answers && self.term == term && now < self.lease_until => {
                 if *committed >= position {

@@ -56,9 +56,6 @@ pub enum LimitError {
 
 impl UpdateLimits {
     /// Checks an update, and counts the members and fields that it names.
-    ///
-    /// # Errors
-    /// When it exceeds a limit.
     pub fn check(self, operation: &Operation) -> Result<usize, LimitError> {
         self.measure(operation).map(|(elements, _)| elements)
     }

@@ -23,7 +23,6 @@ pub use value::{FieldValue, Value};
 /// The data type of a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum DataType {
-    /// A counter.
     Counter,
     /// A set with removes.
     Set,
@@ -90,9 +89,7 @@ pub struct SetOperation {
 pub struct MapOperation {
     /// Fields to add without a value. Only the preview layout of the protocol has them.
     pub adds: Vec<FieldName>,
-    /// Fields to remove.
     pub removes: Vec<FieldName>,
-    /// Fields to update.
     pub updates: Vec<FieldUpdate>,
 }
 
@@ -101,7 +98,6 @@ pub struct MapOperation {
 pub struct FieldUpdate {
     /// The name of the field. Its kind follows from the operation.
     pub name: Bytes,
-    /// The operation.
     pub operation: FieldOperation,
 }
 

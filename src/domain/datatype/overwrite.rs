@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::update::{self, Request};
+use super::update::{self, UpdateInput};
 use super::value::{Folder, ValueBuilder};
 use super::{
     DataType, FieldOperation, FieldUpdate, FieldValue, MapOperation, Operation, SetOperation, UpdateError, Value,
@@ -25,8 +25,8 @@ pub(crate) fn is_unchanged(context: &CausalContext, seen: &LiveCells) -> bool {
 }
 
 /// Removes the current value, and applies the operation to an empty one. As in an update, plain siblings remain.
-pub(crate) fn resolve(operation: Operation, request: Request<'_>, seen: &LiveCells) -> Result<Delta, UpdateError> {
-    let mut delta = update::resolve(operation, Request { context: None, ..request }, LiveCells::default(), false)?;
+pub(crate) fn resolve(operation: Operation, request: UpdateInput<'_>, seen: &LiveCells) -> Result<Delta, UpdateError> {
+    let mut delta = update::resolve(operation, UpdateInput { context: None, ..request }, LiveCells::default(), false)?;
     let context = seen.data_type_clock();
     if !context.is_empty() {
         delta.floors.push(Floor { target: FloorTarget::Subtree(Path::root()), context });

@@ -34,7 +34,7 @@ pub enum UpdateError {
 
 /// The parts of a request that decide its result, besides the operation and the cells.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Request<'a> {
+pub(crate) struct UpdateInput<'a> {
     /// The request's dot.
     pub dot: Dot,
     /// The assignment time for registers. It is later than the dot's time if a stored assignment is later.
@@ -54,7 +54,7 @@ pub(crate) struct Request<'a> {
 /// enclose it.
 pub(crate) fn resolve(
     operation: impl Borrow<Operation>,
-    request: Request<'_>,
+    request: UpdateInput<'_>,
     seen: impl Borrow<LiveCells>,
     ignores_absent: bool,
 ) -> Result<Delta, UpdateError> {
@@ -80,7 +80,7 @@ pub(crate) fn resolve(
 
 /// The writes of the request so far. Its later operations build on them.
 struct Update<'a> {
-    request: Request<'a>,
+    request: UpdateInput<'a>,
     ignores_absent: bool,
     seen: &'a LiveCells,
     puts: Puts,
@@ -276,7 +276,7 @@ mod tests {
         assert_eq!(fold(DataType::Counter, &seen), Value::Counter(i64::MAX));
         let after = |amount| {
             let dot = Dot { actor: ActorId(1), time: Time(3) };
-            let request = Request { dot, assigned: dot.time, context: None, hll_precision: 14 };
+            let request = UpdateInput { dot, assigned: dot.time, context: None, hll_precision: 14 };
             resolve(Operation::Counter(amount), request, &seen, false)
         };
         assert_eq!(after(1), Err(UpdateError::CounterOverflow));

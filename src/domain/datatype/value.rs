@@ -45,23 +45,14 @@ pub struct Full;
 /// Receives the parts of a value.
 pub trait ValueSink {
     /// Takes the next part.
-    ///
-    /// # Errors
-    /// When there is no room for it.
     fn take(&mut self, part: Part<'_>) -> Result<(), Full>;
 
     /// Takes a [member](Part::Member) that is only borrowed. A sink that does not keep it can save the copy.
-    ///
-    /// # Errors
-    /// When there is no room for it.
     fn take_member(&mut self, member: &[u8]) -> Result<(), Full> {
         self.take(Part::Member(&Bytes::copy_from_slice(member)))
     }
 
     /// Like [`take_member`](Self::take_member), for the [start of a field](Part::FieldStart).
-    ///
-    /// # Errors
-    /// When there is no room for it.
     fn take_field_start(&mut self, name: &[u8], kind: FieldKind) -> Result<(), Full> {
         self.take(Part::FieldStart(&FieldName { name: Bytes::copy_from_slice(name), kind }))
     }

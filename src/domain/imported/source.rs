@@ -1,7 +1,8 @@
 //! Decides whether an imported object came from the cluster that an import is following.
 
 use std::collections::HashSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::Mutex;
 
 use super::record::Record;
 use crate::domain::riak_clock;
@@ -23,12 +24,8 @@ impl Source {
         Self { address: address.to_owned(), vnodes: Mutex::default() }
     }
 
-    fn vnodes(&self) -> MutexGuard<'_, HashSet<VnodeId>> {
-        self.vnodes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn note_writers(&self, vclock: &[u8]) {
-        let (writers, mut known) = (vnodes_in(vclock), self.vnodes());
+        let (writers, mut known) = (vnodes_in(vclock), self.vnodes.lock());
         if known.len() < VNODES_MAX {
             known.extend(writers);
         }
@@ -38,7 +35,7 @@ impl Source {
     pub(crate) fn is_origin_of(&self, record: &Record) -> bool {
         match record.source {
             Some(_) => record.is_from(&self.address),
-            None => vnodes_in(&record.vclock).any(|vnode| self.vnodes().contains(&vnode)),
+            None => vnodes_in(&record.vclock).any(|vnode| self.vnodes.lock().contains(&vnode)),
         }
     }
 }

@@ -12,10 +12,6 @@ const COUNT_MAX: u32 = 65_535;
 /// The longest name of a group, in bytes. PCRE has the same limit.
 const NAME_SIZE_BYTES_MAX: usize = 32;
 
-/// Parses a pattern.
-///
-/// # Errors
-/// When it is malformed, or has a feature that is not supported.
 pub(super) fn parse(pattern: &[u8]) -> Result<Node, PatternError> {
     // For PCRE a pattern ends at the first zero byte.
     let pattern = pattern.split(|&byte| byte == 0).next().unwrap_or_default();

@@ -7,9 +7,7 @@ use crate::support::erlang::print;
 /// Why a property's new value is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PropertyError {
-    /// The property.
     pub property: String,
-    /// The reason.
     pub reason: Reason,
 }
 

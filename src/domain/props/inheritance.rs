@@ -80,7 +80,8 @@ impl Inherits {
         }
         let names = [of_bucket, of_type].into_iter().flat_map(BucketProps::properties).map(|it| it.name().to_owned());
         let mut own: BTreeSet<_> = names.collect_tree();
-        let is_equal = |name: &str| of_bucket.others.get(name) == of_type.others.get(name);
+        let value = |props: &BucketProps, name: &str| props.extensions.properties().find(|it| it.name() == name);
+        let is_equal = |name: &str| value(of_bucket, name) == value(of_type, name);
         for name in [EXPIRE_AFTER_MS, EXPIRE_AT_FIELD] {
             own.insert(name.to_owned());
             own.extend(is_equal(name).then(|| possibly_copied(name)));

@@ -1,13 +1,12 @@
 //! The properties of buckets and bucket types (`riak-behaviour.md#bucket-properties`).
 
 mod error;
+mod extensions;
 mod inheritance;
 mod property;
 mod rules;
 mod terms;
 
-use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,9 +16,9 @@ use super::datatype::DataType;
 use super::hll;
 use super::key::BucketName;
 use super::quorum::Quorum;
-use crate::support::erlang::json;
 
 pub(crate) use self::error::{PropertyError, PropsError, Reason};
+pub(crate) use self::extensions::Extensions;
 pub(crate) use self::inheritance::Inherits;
 pub use self::property::Property;
 pub(crate) use self::property::{Hook, ModFun, ReplicationMode, SyncOnWrite};
@@ -28,18 +27,12 @@ pub use self::rules::PropsChange;
 /// The precision of HyperLogLogs in types that name none.
 pub(crate) const HLL_PRECISION_DEFAULT: u32 = 14;
 
-/// The name of the property that lets objects expire. It is stored in [`BucketProps::others`].
 pub(crate) const EXPIRE_AFTER_MS: &str = "expire_after_ms";
-
-/// The same for the property that names the register or metadata entry with each object's deadline.
 pub(crate) const EXPIRE_AT_FIELD: &str = "expire_at_field";
-pub(super) const REGISTER_SUFFIX: &[u8] = b"_register";
-
-/// The same for the property that turns the change feed on.
 pub(crate) const CHANGES_RETENTION_MS: &str = "changes_retention_ms";
-
-/// The name of a property of Riak 3.4 that is kept there too. It has no effect, since there is no anti-entropy.
+/// A property of Riak 3.4. It has no effect, since there is no anti-entropy.
 pub(crate) const AAE_TREE_EXCLUDE: &str = "aae_tree_exclude";
+pub(super) const REGISTER_SUFFIX: &[u8] = b"_register";
 
 /// Riak's own hooks that Ombak can skip, because they only feed Riak's search. Each is a module and a function.
 const HOOKS_WITHOUT_EFFECT: [(&[u8], &[u8]); 1] = [(b"riak_search_kv_hook", b"precommit")];
@@ -115,17 +108,9 @@ pub struct BucketProps {
     pub sync_on_write: SyncOnWrite,
     /// Whether Riak would count the bucket's requests. It has no effect.
     pub stat_tracked: Option<bool>,
-    /// Further properties, as JSON. Only those for expiry and the change feed have an effect.
-    pub others: BTreeMap<String, String>,
-}
-
-/// The content of a JSON string. Requests call this, so a string without escapes is not copied.
-fn json_string(text: &str) -> Option<Cow<'_, [u8]>> {
-    let [b'"', content @ .., b'"'] = text.as_bytes() else { return None };
-    if memchr::memchr(b'\\', content).is_none() {
-        return Some(content.into());
-    }
-    Some(json::parse(text.as_bytes(), usize::MAX).ok()?.as_binary()?.to_vec().into())
+    /// The properties that Riak lacks.
+    #[serde(rename = "others")]
+    pub extensions: Extensions,
 }
 
 impl Default for BucketProps {
@@ -169,7 +154,7 @@ impl BucketProps {
             node_confirms: 0,
             sync_on_write: SyncOnWrite::Backend,
             stat_tracked: None,
-            others: BTreeMap::new(),
+            extensions: Extensions::default(),
         }
     }
 
@@ -218,18 +203,18 @@ impl BucketProps {
 
     /// The age after which objects expire, if it is set. Zero means never.
     pub(crate) fn expire_after(&self) -> Option<Duration> {
-        self.others.get(EXPIRE_AFTER_MS)?.parse().ok().map(Duration::from_millis)
+        self.extensions.expire_after_ms.map(Duration::from_millis)
     }
 
     /// The name in `expire_at_field`, unless it is missing or empty.
     #[inline]
-    pub(crate) fn deadline_field(&self) -> Option<Cow<'_, [u8]>> {
-        json_string(self.others.get(EXPIRE_AT_FIELD)?).filter(|name| !name.is_empty())
+    pub(crate) fn deadline_field(&self) -> Option<&[u8]> {
+        self.extensions.expire_at_field.as_ref().map(String::as_bytes).filter(|name| !name.is_empty())
     }
 
     /// How long the change feed keeps its entries, if there is to be one.
     pub(crate) fn changes_retention(&self) -> Option<Duration> {
-        self.others.get(CHANGES_RETENTION_MS)?.parse().ok().filter(|ms| *ms > 0).map(Duration::from_millis)
+        self.extensions.changes_retention_ms.filter(|ms| *ms > 0).map(Duration::from_millis)
     }
 
     /// The search index that they name. It need not exist.
@@ -299,8 +284,7 @@ impl BucketProps {
             self.hll_precision.map(Property::HllPrecision),
             self.stat_tracked.map(Property::StatTracked),
         ];
-        let others = self.others.iter().map(|(name, value)| Property::Other(name.clone(), value.clone()));
-        always.into_iter().chain(where_set.into_iter().flatten()).chain(others).collect()
+        always.into_iter().chain(where_set.into_iter().flatten()).chain(self.extensions.properties()).collect()
     }
 
     /// Sets a property. It checks nothing.
@@ -337,7 +321,10 @@ impl BucketProps {
             Property::NodeConfirms(value) => self.node_confirms = value.0,
             Property::SyncOnWrite(value) => self.sync_on_write = value,
             Property::StatTracked(value) => self.stat_tracked = Some(value),
-            Property::Other(name, value) => drop(self.others.insert(name, value)),
+            Property::ExpireAfterMs(_)
+            | Property::ExpireAtField(_)
+            | Property::ChangesRetentionMs(_)
+            | Property::Other(..) => self.extensions.set(property),
             Property::Unfit(_) => {}
         }
     }

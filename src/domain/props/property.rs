@@ -42,7 +42,10 @@ pub enum Property {
     NodeConfirms(Quorum),
     SyncOnWrite(SyncOnWrite),
     StatTracked(bool),
-    /// A property that Riak lacks, such as `expire_after_ms`, or an unknown one: its name, and its value as JSON.
+    ExpireAfterMs(u64),
+    ExpireAtField(String),
+    ChangesRetentionMs(u64),
+    /// A property without effect: its name, and its value as JSON.
     Other(String, String),
     /// A property with a value that no bucket can have.
     Unfit(PropertyError),
@@ -51,7 +54,7 @@ pub enum Property {
 /// The approximate memory for a property or a hook, without its texts, in bytes.
 const OVERHEAD_BYTES: usize = 64;
 
-/// The known properties that are stored as [`Property::Other`].
+/// The known properties that records store among the extensions.
 const KNOWN_OTHERS: [&str; 4] = [EXPIRE_AFTER_MS, EXPIRE_AT_FIELD, CHANGES_RETENTION_MS, AAE_TREE_EXCLUDE];
 
 /// The remaining properties that have no value in the default type.
@@ -70,6 +73,7 @@ impl Property {
             Self::Precommit(hooks) | Self::Postcommit(hooks) => hooks.iter().map(of_hook).sum(),
             Self::ChashKeyfun(function) | Self::Linkfun(function) => of_function(function),
             Self::Backend(name) | Self::SearchIndex(name) | Self::Datatype(name) => name.len(),
+            Self::ExpireAtField(name) => name.len(),
             Self::Other(name, value) => name.len() + value.len(),
             _ => 0,
         };
@@ -93,7 +97,6 @@ impl Property {
         (similarity >= 0.4).then(|| nearest.to_owned())
     }
 
-    /// Its name.
     pub fn name(&self) -> &str {
         match self {
             Self::NVal(_) => "n_val",
@@ -127,6 +130,9 @@ impl Property {
             Self::NodeConfirms(_) => "node_confirms",
             Self::SyncOnWrite(_) => "sync_on_write",
             Self::StatTracked(_) => "stat_tracked",
+            Self::ExpireAfterMs(_) => EXPIRE_AFTER_MS,
+            Self::ExpireAtField(_) => EXPIRE_AT_FIELD,
+            Self::ChangesRetentionMs(_) => CHANGES_RETENTION_MS,
             Self::Other(name, _) => name,
             Self::Unfit(error) => &error.property,
         }

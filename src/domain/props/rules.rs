@@ -1,10 +1,8 @@
 //! Which changes of properties are refused, and for which reason.
 
 use super::error::{PropertyError, PropsError, Reason};
-use super::{
-    BucketProps, CHANGES_RETENTION_MS, EXPIRE_AFTER_MS, EXPIRE_AT_FIELD, HLL_PRECISION_DEFAULT, Property,
-    REGISTER_SUFFIX, json_string,
-};
+use super::extensions::{CHANGES_RETENTION_MS_MAX, RETENTION_RULE};
+use super::{BucketProps, EXPIRE_AT_FIELD, HLL_PRECISION_DEFAULT, Property, REGISTER_SUFFIX};
 use crate::domain::datatype::DataType;
 use crate::domain::hll;
 use crate::domain::quorum::Quorum;
@@ -13,8 +11,6 @@ use crate::support::sorting::DynSort;
 
 /// The greatest size of a new value of a property, in bytes. The properties of all buckets stay in memory.
 const PROPERTY_BYTES_MAX: usize = 256 * 1024;
-/// A year. Over Cassandra, one partition has a row for each minute of the retention.
-const CHANGES_RETENTION_MS_MAX: u64 = 366 * 24 * 3_600_000;
 
 /// A change of a bucket or bucket type. Properties that it does not name keep their values.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -136,7 +132,7 @@ impl BucketProps {
         if kind != Kind::DataType || self.data_type() != Some(DataType::Map) {
             return Some("is available only for maps and plain objects");
         }
-        let is_nested = memchr::memmem::find(&name, b"_map.").is_some();
+        let is_nested = memchr::memmem::find(name, b"_map.").is_some();
         (is_nested || name.starts_with(b"base64:") || !name.ends_with(REGISTER_SUFFIX))
             .then_some("must name a top-level register, such as expires_register")
     }
@@ -197,19 +193,7 @@ fn refused_value(property: &Property, kind: Kind) -> Option<PropertyError> {
         Property::NVal(0) | Property::OldVclock(0) | Property::BigVclock(0) | Property::SmallVclock(0) => {
             Reason::Atom("not_integer")
         }
-        Property::Other(name, value) if name == EXPIRE_AFTER_MS && value.parse::<u64>().is_err() => {
-            Reason::Text(format!("{name} must be a whole number of milliseconds, or 0 to disable expiry"))
-        }
-        Property::Other(name, value)
-            if name == CHANGES_RETENTION_MS && !value.parse().is_ok_and(|ms: u64| ms <= CHANGES_RETENTION_MS_MAX) =>
-        {
-            Reason::Text(format!(
-                "{name} must be a whole number of milliseconds, up to a year, or 0 to disable the change feed"
-            ))
-        }
-        Property::Other(name, value) if name == EXPIRE_AT_FIELD && json_string(value).is_none() => {
-            Reason::Text(format!("{name} must be the name of a field, or an empty string to disable deadlines"))
-        }
+        Property::ChangesRetentionMs(ms) if *ms > CHANGES_RETENTION_MS_MAX => Reason::Text(RETENTION_RULE.into()),
         Property::R(quorum) | Property::W(quorum) | Property::Rw(quorum)
             if *quorum == Quorum::DEFAULT || quorum.0 == 0 =>
         {
@@ -320,7 +304,7 @@ mod tests {
         let colour = |value: &str| Property::Other("colour".into(), value.into());
         let green = created(&[colour("green")]);
         let red = green.changed(change(&[colour("red"), Property::NodeConfirms(Quorum(1))]), false).unwrap();
-        assert_eq!((&red.others["colour"][..], red.node_confirms), ("red", 1));
+        assert_eq!((&red.extensions.inert["colour"][..], red.node_confirms), ("red", 1));
     }
 
     #[test]

@@ -57,6 +57,8 @@ impl Property {
                 ReplicationMode::Both => "true",
             }),
             Self::SyncOnWrite(when) => Term::atom(when.name()),
+            Self::ExpireAfterMs(ms) | Self::ChangesRetentionMs(ms) => Term::Integer((*ms).into()),
+            Self::ExpireAtField(name) => Term::binary(name.as_bytes()),
             Self::Other(_, value) => {
                 json::parse(value.as_bytes(), usize::MAX).unwrap_or_else(|_| Term::binary(value.as_bytes()))
             }
@@ -84,9 +86,6 @@ fn printed(term: &Term) -> String {
 }
 
 /// Reads the value of a property.
-///
-/// # Errors
-/// The reason why it cannot have the value.
 fn read(name: &str, value: Term) -> Result<Property, Reason> {
     Ok(match name {
         "n_val" => Property::NVal(integer(&value)?),
@@ -144,7 +143,7 @@ fn read(name: &str, value: Term) -> Result<Property, Reason> {
         "repl" => Property::Repl(replication(name, &value)?),
         "active" | "claimant" => return Err(Reason::Text(format!("Cannot modify {name} property"))),
         _ => match json::render(&value) {
-            Ok(json) => Property::Other(name.to_owned(), json),
+            Ok(json) => Property::extension(name, &json)?,
             Err(error) => return Err(Reason::Text(error.to_string())),
         },
     })

@@ -31,7 +31,7 @@ async fn run(maps: Weak<Inner>, pause: Duration) {
     loop {
         sleep(pause).await;
         let Some(inner) = maps.upgrade() else { return };
-        if inner.store.abilities().enter().is_err() {
+        if inner.store.fence().cause().is_some() {
             continue;
         }
         match forget_everywhere(&inner).await {

@@ -29,9 +29,6 @@ pub struct StandbyMark {
 
 impl Maps {
     /// Returns the stored entry of a key, also if the key was removed.
-    ///
-    /// # Errors
-    /// When the store fails.
     pub async fn entry(&self, partition: Partition, key: &MapKey) -> Result<Option<MapEntry>, MapError> {
         let mut receipt = Receipt::until_synced();
         let entry = self.inner.store.map_entry(partition, key, &mut receipt).await;
@@ -39,9 +36,6 @@ impl Maps {
     }
 
     /// Returns the changes of a partition after a position. Each key is there once, with its last change.
-    ///
-    /// # Errors
-    /// When the store fails.
     pub async fn changes(&self, partition: Partition, after: u64, limits: PageLimits) -> Result<Vec<Change>, MapError> {
         // The receipt covers all changes that were read, and not only the returned ones. A change is left out if a
         // later one of the same key follows, and that one must be on disk too.
@@ -62,9 +56,6 @@ impl Maps {
 
     /// Returns keys of a partition with their digests, removed ones too. See
     /// [`MapStore::map_keys`](crate::store::maps::MapStore::map_keys).
-    ///
-    /// # Errors
-    /// When the store fails.
     pub async fn keys(&self, partition: Partition, after: Bytes, limits: PageLimits) -> Result<KeyPage, MapError> {
         let mut receipt = Receipt::until_synced();
         let page = self.inner.store.map_keys(partition, after, limits, &mut receipt).await;
@@ -72,9 +63,6 @@ impl Maps {
     }
 
     /// Counts the keys of all partitions, removed ones too.
-    ///
-    /// # Errors
-    /// When the store fails.
     pub async fn key_count(&self) -> Result<u64, MapError> {
         let mut receipt = Receipt::until_synced();
         let states = self.inner.store.map_partitions(&mut receipt).await;
@@ -83,9 +71,6 @@ impl Maps {
 
     /// Compares keys with the stored ones. Returns the indexes of keys that are missing here, or have a lower digest
     /// here. Maps that were restored or copied become a standby by this.
-    ///
-    /// # Errors
-    /// When the store fails.
     pub async fn find_missing(&self, partition: Partition, keys: &[(MapKey, Digest)]) -> Result<Vec<usize>, MapError> {
         let mut receipt = Receipt::until_synced();
         let missing = self.read_missing(partition, keys, &mut receipt).await;
@@ -132,9 +117,6 @@ impl Maps {
 
     /// Removes a key that is unknown here. A standby may still have such a key, because this server forgot the removal
     /// before the standby got it. This makes a new removal for the standby.
-    ///
-    /// # Errors
-    /// When the store fails.
     pub async fn bury(&self, partition: Partition, key: MapKey) -> Result<(), MapError> {
         // The receipt is not needed, because everybody who reads the removal waits for it.
         self.mutate(partition, key, Mutation::Bury, Condition::None, &mut Receipt::default()).await.map(|_| ())
@@ -142,9 +124,6 @@ impl Maps {
 
     /// Returns the last known progress of a standby. `None` means that all keys must be compared. Then the standby is
     /// unknown, or removals that it has not acknowledged may have been forgotten.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
     pub async fn standby_mark(&self, address: &str) -> Result<Option<StandbyMark>, MapError> {
         let Some(mark) = self.stored_mark(address).await? else { return Ok(None) };
         let misses = |(partition, &position)| self.forgotten_to(partition) > position;
@@ -154,9 +133,6 @@ impl Maps {
     }
 
     /// Stores the progress of a standby.
-    ///
-    /// # Errors
-    /// When the store fails.
     pub async fn put_standby_mark(&self, address: &str, mark: &StandbyMark) -> Result<(), MapError> {
         let value = serde_json::to_vec(mark).map_err(|_| StoreError::Damaged { what: "standby mark" })?;
         let mut receipt = Receipt::default();
@@ -165,9 +141,6 @@ impl Maps {
     }
 
     /// Waits until everybody who follows the maps has heard of every change that clients have seen so far.
-    ///
-    /// # Errors
-    /// When the store has failed.
     pub async fn settle(&self) -> Result<(), MapError> {
         let inner = &self.inner;
         for partition in inner.options.partitions.all() {

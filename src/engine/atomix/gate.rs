@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::error::MapError;
-use crate::domain::atomix::{Partition, Refusal, Standing, Verdict};
+use crate::domain::atomix::{NotServing, Partition, Standing, Verdict};
 use crate::support::receipt::StoreError;
 use crate::support::telemetry::clock;
 
@@ -22,7 +22,7 @@ pub(super) const REFUSED: MapError = MapError::Store(StoreError::NotGranted);
 pub(super) struct Gate {
     pub(super) standing: watch::Sender<Standing>,
     /// The answers for the partitions that its group does not have.
-    pub(super) foreign: watch::Sender<BTreeMap<Partition, Refusal>>,
+    pub(super) foreign: watch::Sender<BTreeMap<Partition, NotServing>>,
     window: Arc<Semaphore>,
 }
 
@@ -32,11 +32,11 @@ impl Gate {
         Self { standing, foreign, window: Arc::new(Semaphore::new(WINDOW_BYTES as usize)) }
     }
 
-    pub(super) fn admit(&self) -> Result<u64, Refusal> {
+    pub(super) fn admit(&self) -> Result<u64, NotServing> {
         self.standing.borrow().admit(clock::passed())
     }
 
-    pub(super) fn admit_to(&self, partition: Partition) -> Result<u64, Refusal> {
+    pub(super) fn admit_to(&self, partition: Partition) -> Result<u64, NotServing> {
         let foreign = self.foreign.borrow().get(&partition).cloned();
         foreign.map_or_else(|| self.admit(), Err)
     }

@@ -44,9 +44,6 @@ pub struct Maps {
 
 impl Maps {
     /// Opens the maps of a store. This needs a tokio runtime, because a background task forgets removed keys.
-    ///
-    /// # Errors
-    /// [`MapError::OtherPartitions`], or when the store cannot be read.
     pub async fn start(store: Arc<dyn MapStore>, options: MapOptions) -> Result<Self, MapError> {
         let wall_ms = u64::try_from(wall_clock::now().as_millis()).unwrap_or(u64::MAX);
         let inner = Arc::new(Inner::load(store, options, wall_ms).await?);
@@ -68,9 +65,6 @@ impl Maps {
     }
 
     /// Takes in what was written to the store from an archive.
-    ///
-    /// # Errors
-    /// Those of [`start`](Self::start).
     pub(crate) async fn reload(&self) -> Result<(), MapError> {
         self.inner.reload().await
     }
@@ -94,7 +88,7 @@ impl Maps {
 
     /// Refuses a client's read on the standby of an archive, or on a former primary.
     pub(crate) fn check_fresh(&self) -> Result<(), MapError> {
-        Ok(self.inner.store.abilities().check_fresh()?)
+        Ok(self.inner.store.fence().check_fresh()?)
     }
 
     /// The number of partitions.
@@ -160,9 +154,6 @@ impl Maps {
     }
 
     /// Returns the value of a key with its version, or `None` if there is no such key.
-    ///
-    /// # Errors
-    /// When the store fails.
     pub async fn get(
         &self,
         partition: Partition,
@@ -212,9 +203,6 @@ impl Maps {
     }
 
     /// Checks an entry from another primary, and finds its partition.
-    ///
-    /// # Errors
-    /// Those of [`Maps::locate`], [`MapError::ValueTooLarge`] or [`MapError::DigestOutOfRange`].
     pub fn check_entry(&self, partition: u32, key: &MapKey, entry: &MapEntry) -> Result<Partition, MapError> {
         let partition = self.locate(partition, key)?;
         if !entry.digest.is_sound() {
@@ -232,9 +220,6 @@ impl Maps {
     ///
     /// The receipt then waits for the disk, even if the store calls writes durable before. The primary never sends an
     /// entry again that was acknowledged.
-    ///
-    /// # Errors
-    /// [`MapError::Busy`], or when the store fails.
     pub async fn apply(
         &self,
         partition: Partition,

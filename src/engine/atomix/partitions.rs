@@ -82,7 +82,6 @@ pub(super) struct Written {
     pub(super) receipt: Receipt,
 }
 
-/// One partition.
 pub(super) struct PartitionCell {
     /// Every change of the partition holds this lock, from its first read until the store has the change.
     pub(super) ledger: Arc<Mutex<Ledger>>,
@@ -119,9 +118,6 @@ const WRITE_BYTES: usize = 4096;
 
 impl Inner {
     /// Reads the numbers of all partitions from the store.
-    ///
-    /// # Errors
-    /// [`MapError::OtherPartitions`], or when the store cannot be read.
     pub(super) async fn load(store: Arc<dyn MapStore>, options: MapOptions, wall_ms: u64) -> Result<Self, MapError> {
         let mut numbers = vec![Numbers::default(); options.partitions.count() as usize];
         for state in store.map_partitions(&mut Receipt::default()).await? {
@@ -155,9 +151,6 @@ impl Inner {
     }
 
     /// Reads the numbers again, after writes from an archive.
-    ///
-    /// # Errors
-    /// Those of [`load`](Self::load).
     pub(super) async fn reload(&self) -> Result<(), MapError> {
         let loaded = Self::load(self.store.clone(), self.options.clone(), 0).await?;
         for partition in self.options.partitions.all() {
@@ -234,9 +227,6 @@ impl Inner {
 
     /// Applies the requests of another primary in one commit. It stops at the first request from a primary that was
     /// replaced.
-    ///
-    /// # Errors
-    /// When the store fails.
     pub(super) async fn apply(
         &self,
         mut held: Held,
@@ -278,9 +268,6 @@ impl Inner {
     }
 
     /// Commits a change and waits until it is durable. The partition is free as soon as the store has the change.
-    ///
-    /// # Errors
-    /// When the store fails.
     pub(super) async fn commit(
         &self,
         held: Held,
@@ -304,9 +291,6 @@ impl Inner {
     }
 
     /// Makes a change visible, and frees the partition. The receipt resolves when the disk has the change.
-    ///
-    /// # Errors
-    /// When the store fails.
     pub(super) async fn write(
         &self,
         mut held: Held,
@@ -315,7 +299,7 @@ impl Inner {
         forgotten: Vec<(MapKey, Digest)>,
     ) -> Result<Receipt, MapError> {
         self.sealed.get().cloned().map_or(Ok(()), Err)?;
-        let _entered = self.store.abilities().enter()?;
+        let _entered = self.store.fence().enter()?;
         let written_ms = self.retention_clock.now_ms();
         let (partition, partitions) = (held.partition, self.options.partitions);
         let delta = MapDelta { partition, partitions, numbers, written_ms, entries, forgotten };
@@ -368,9 +352,6 @@ impl Inner {
     }
 
     /// Returns the result of a read for a standby. Before that, it waits until everything that was read is on disk.
-    ///
-    /// # Errors
-    /// When the store has failed.
     pub(super) async fn when_synced<T>(&self, read: Result<T, StoreError>, receipt: Receipt) -> Result<T, MapError> {
         self.hasten(&receipt);
         receipt.await?;

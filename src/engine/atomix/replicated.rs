@@ -11,7 +11,7 @@ use super::gate::{Gate, REFUSED};
 use super::partitions::{Entries, Held, Inner, brought_bytes};
 use super::{MapError, Maps};
 use crate::domain::atomix::{
-    ChangePage, KeyState, Numbers, PageLimits, Partition, PartitionSet, Partitions, Refusal, Role, Standing,
+    ChangePage, KeyState, NotServing, Numbers, PageLimits, Partition, PartitionSet, Partitions, Role, Standing,
 };
 use crate::store::records::{self, MAP_GROUP, MAP_LEFT_OUT};
 use crate::support::fault;
@@ -34,17 +34,17 @@ impl Maps {
     }
 
     /// Returns the term in which this member serves clients. A server without a group has none.
-    pub(crate) fn admit(&self) -> Result<Option<u64>, Refusal> {
+    pub(crate) fn admit(&self) -> Result<Option<u64>, NotServing> {
         self.inner.gate.get().map(|gate| gate.admit()).transpose()
     }
 
-    /// Does the same for a request to a partition, which another group may have.
-    pub(crate) fn admit_to(&self, partition: Partition) -> Result<Option<u64>, Refusal> {
+    /// Admits a request to a partition, which another group may have.
+    pub(crate) fn admit_to(&self, partition: Partition) -> Result<Option<u64>, NotServing> {
         self.inner.gate.get().map(|gate| gate.admit_to(partition)).transpose()
     }
 
     /// The reason, if an error is a member's refusal to begin a request.
-    pub(crate) fn refusal(&self, partition: Partition, error: &MapError) -> Option<Refusal> {
+    pub(crate) fn refusal(&self, partition: Partition, error: &MapError) -> Option<NotServing> {
         self.admit_to(partition).err().filter(|_| matches!(error, MapError::Store(StoreError::NotGranted)))
     }
 
@@ -116,7 +116,7 @@ impl Replicated {
     }
 
     /// Sets the answers for the partitions that the group does not have.
-    pub(crate) fn refuse_foreign(&self, refusals: BTreeMap<Partition, Refusal>) {
+    pub(crate) fn refuse_foreign(&self, refusals: BTreeMap<Partition, NotServing>) {
         self.gate.foreign.send_replace(refusals);
     }
 

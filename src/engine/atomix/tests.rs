@@ -1,4 +1,4 @@
-//! Tests of the maps, on a store in memory.
+//! Tests of the maps, on a temporary store.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -6,9 +6,9 @@ use std::time::Duration;
 use super::*;
 use crate::domain::atomix::{Digest, Numbers};
 use crate::domain::dot::ActorId;
-use crate::store::StoreBase;
+use crate::store::RecordStore;
 use crate::store::maps::MapDelta;
-use crate::store::memory::MemoryStore;
+use crate::tests::SlowStore;
 
 fn options() -> MapOptions {
     MapOptions {
@@ -22,12 +22,12 @@ fn options() -> MapOptions {
     }
 }
 
-async fn start_on(store: &Arc<MemoryStore>) -> Maps {
+async fn start_on(store: &Arc<SlowStore>) -> Maps {
     Maps::start(store.clone(), options()).await.unwrap()
 }
 
 async fn maps() -> Maps {
-    start_on(&Arc::new(MemoryStore::new(ActorId(1)))).await
+    start_on(&Arc::new(SlowStore::new(ActorId(1)))).await
 }
 
 fn key(key: &'static str) -> MapKey {
@@ -84,7 +84,7 @@ async fn versions_are_the_partitions_mutations_counted() {
 
 #[tokio::test]
 async fn versions_rise_across_restarts() {
-    let store = Arc::new(MemoryStore::new(ActorId(1)));
+    let store = Arc::new(SlowStore::new(ActorId(1)));
     let first = start_on(&store).await.put_text("foo", "a", 0).await.unwrap();
     let maps = start_on(&store).await;
     assert!(maps.put_text("foo", "b", first).await.unwrap() > first);
@@ -146,7 +146,7 @@ async fn places_and_sizes_are_checked() {
 #[tokio::test]
 async fn protocols_may_be_listed() {
     let protocols = vec![(Bytes::from_static(b"default"), Bytes::from_static(b"test"))];
-    let store = Arc::new(MemoryStore::new(ActorId(1)));
+    let store = Arc::new(SlowStore::new(ActorId(1)));
     let maps = Maps::start(store, MapOptions { protocols, ..options() }).await.unwrap();
     let named = |namespace: &'static str, name: &'static str| MapName {
         protocol_namespace: namespace.into(),
@@ -213,7 +213,7 @@ async fn removed_keys_are_forgotten_after_the_retention() {
 }
 
 /// Writes a removal with the time of the wall clock, as earlier releases did.
-async fn remove_at(store: &MemoryStore, written_ms: u64) {
+async fn remove_at(store: &SlowStore, written_ms: u64) {
     let partitions = options().partitions;
     let partition = partitions.home_of(b"foo");
     let numbers = Numbers { timestamp: 7, position: 7, ..Numbers::default() };
@@ -224,7 +224,7 @@ async fn remove_at(store: &MemoryStore, written_ms: u64) {
 
 #[tokio::test(start_paused = true)]
 async fn a_wall_clock_that_jumps_ahead_has_no_removal_forgotten() {
-    let store = Arc::new(MemoryStore::new(ActorId(1)));
+    let store = Arc::new(SlowStore::new(ActorId(1)));
     // According to the wall clock, this removal is many years old.
     remove_at(&store, 1).await;
     let maps = start_on(&store).await;
@@ -236,7 +236,7 @@ async fn a_wall_clock_that_jumps_ahead_has_no_removal_forgotten() {
 
 #[tokio::test(start_paused = true)]
 async fn the_retention_goes_on_after_a_restart() {
-    let store = Arc::new(MemoryStore::new(ActorId(1)));
+    let store = Arc::new(SlowStore::new(ActorId(1)));
     let maps = start_on(&store).await;
     maps.put_text("foo", "a", 0).await.unwrap();
     maps.remove_text("foo", 0).await.unwrap();
@@ -254,7 +254,7 @@ async fn the_retention_goes_on_after_a_restart() {
 
 #[tokio::test(start_paused = true)]
 async fn a_mark_of_a_standby_ends_when_a_removal_that_it_missed_is_forgotten() {
-    let store = Arc::new(MemoryStore::new(ActorId(1)));
+    let store = Arc::new(SlowStore::new(ActorId(1)));
     let maps = start_on(&store).await;
     maps.put_text("foo", "a", 0).await.unwrap();
     let home = maps.home(&key("foo")).index();
@@ -282,7 +282,7 @@ async fn a_mark_of_a_standby_ends_when_a_removal_that_it_missed_is_forgotten() {
 /// The mark was made while the wall clock was wrong.
 #[tokio::test]
 async fn a_mark_from_the_far_future_does_not_count() {
-    let store = Arc::new(MemoryStore::new(ActorId(1)));
+    let store = Arc::new(SlowStore::new(ActorId(1)));
     let maps = start_on(&store).await;
     let mark = r#"{"node":7,"positions":[1,2,3],"acknowledged_ms":99999999999999}"#;
     store.put_record("map_standby/h:1".into(), Some(mark.into()), None, &mut Receipt::default()).await.unwrap();

@@ -37,9 +37,6 @@ impl DeclaredType {
 impl Buckets {
     /// Creates the usual bucket types in a store that has none. If a crash interrupts this, the next start goes on with
     /// it. Those that are `declared` get these properties at once, because a store may place a type by its first `n_val`.
-    ///
-    /// # Errors
-    /// When they cannot be written.
     pub(crate) async fn create_default_types(&self, declared: &[&DeclaredType]) -> Result<(), EngineError> {
         while self.next_default_type().is_some() {
             self.change(|| {
@@ -68,9 +65,6 @@ impl Buckets {
 
     /// Creates a type. If there is one with this name that is not active, it is replaced. A ready-made type is replaced
     /// at its activation.
-    ///
-    /// # Errors
-    /// When the type is refused, or cannot be written.
     pub async fn create_type(&self, name: Bytes, change: PropsChange) -> Result<(), CreateError> {
         check_name(&name)?;
         let has_objects = self.is_ready_made_with_objects(&name).await?;
@@ -128,9 +122,6 @@ impl Buckets {
     }
 
     /// Creates and activates a type. If it is active already, it gets the properties that the declaration names.
-    ///
-    /// # Errors
-    /// When the active type cannot have these properties, or the change cannot be written.
     pub(crate) async fn declare_type(&self, declared: &DeclaredType) -> Result<(), CreateError> {
         let has_objects = self.is_ready_made_with_objects(&declared.name).await?;
         self.change(|| self.declared_change(declared, has_objects)).await

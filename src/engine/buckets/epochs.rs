@@ -9,7 +9,7 @@ use super::records::{Change, Epochs, Known};
 use crate::domain::feed::{Feed, Feeds};
 use crate::domain::key::BucketName;
 use crate::domain::props::BucketProps;
-use crate::store::Store;
+use crate::store::change_log::ChangeLog;
 
 impl Known {
     /// The epochs for the record of a change.
@@ -34,7 +34,7 @@ impl Known {
 
     /// Works out the feeds, and tells the store. Nobody else may see this state before that. If only one bucket has changed,
     /// the cost does not depend on the other buckets.
-    pub(super) fn publish_feeds(&mut self, store: &dyn Store, only: Option<&BucketName>) {
+    pub(super) fn publish_feeds(&mut self, log: &dyn ChangeLog, only: Option<&BucketName>) {
         let mut feeds =
             Feeds { version: self.version, expiry_rules: self.expiry_rules.clone(), ..Feeds::clone(&self.feeds) };
         if let Some(bucket) = only {
@@ -51,9 +51,7 @@ impl Known {
             }
         }
         self.feeds = Arc::new(feeds);
-        if let Some(log) = store.abilities().change_log {
-            log.set_feeds(self.feeds.clone());
-        }
+        log.set_feeds(self.feeds.clone());
     }
 
     fn update_bucket(&self, feeds: &mut Feeds, bucket: &BucketName) {

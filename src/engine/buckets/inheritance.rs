@@ -1,8 +1,8 @@
 //! Passes the changes of a bucket type on to the buckets that have records.
 //!
-//! A bucket's record always contains all its effective properties, including the inherited ones. Release 0.3.0 does not
-//! know about inheritance, so this is how all servers of a cluster agree on a bucket's expiry, feed and index. The records
-//! are rewritten one at a time. After a crash, the next startup or change of the type rewrites the remaining ones.
+//! A bucket's record always contains all its effective properties, including the inherited ones. All servers of a
+//! cluster therefore agree on a bucket's expiry, feed and index. The records are rewritten
+//! one at a time. After a crash, the next startup or change of the type rewrites the remaining ones.
 
 use std::sync::Arc;
 

@@ -9,10 +9,11 @@ mod ready_made;
 mod records;
 mod search;
 
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::{RwLock, RwLockReadGuard};
 use thiserror::Error;
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time::{sleep, timeout_at};
@@ -21,9 +22,7 @@ use self::records::{BucketEntry, Change, Epochs, Known, TypeRecord};
 use super::error::EngineError;
 use crate::domain::feed::Feeds;
 use crate::domain::key::{BucketName, DEFAULT_TYPE};
-use crate::domain::props::{
-    BucketProps, CHANGES_RETENTION_MS, EXPIRE_AT_FIELD, Inherits, PropertyError, PropsChange, PropsError, Reason,
-};
+use crate::domain::props::{BucketProps, Inherits, PropsChange, PropsError};
 use crate::store::{Backoff, Store};
 use crate::support::receipt::{Receipt, StoreError};
 use crate::support::sorting::DynSort;
@@ -103,23 +102,18 @@ struct Shared {
 
 /// The pause after a failure to read what others have changed.
 const RELOAD_PAUSE: Duration = Duration::from_secs(1);
-const OLD_WRITERS: &str = "this property cannot be set while a server is running an earlier release, because the \
-    change feed would miss that server's writes: upgrade all servers first";
-const OLD_SERVERS: &str = "expire_at_field cannot be set while a server is running an earlier release, because that \
-    server would ignore the deadlines: upgrade all servers first. If such a server has crashed, free its slot with \
-    `ombak cassandra slots --retire`";
 
 impl Shared {
     fn known(&self) -> RwLockReadGuard<'_, Known> {
-        self.known.read().unwrap_or_else(PoisonError::into_inner)
+        self.known.read()
     }
 
     /// `only` names the bucket, if nothing else changes.
     fn update(&self, only: Option<&BucketName>, change: impl FnOnce(&mut Known)) {
         // The data is sound after a panic, because every change is a single assignment, insertion or removal.
-        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.write();
         change(&mut known);
-        known.publish_feeds(&*self.store, only);
+        known.publish_feeds(self.store.change_log(), only);
         drop(known);
         self.changed.send_replace(());
     }
@@ -150,9 +144,9 @@ impl Shared {
 
     /// Writes a record. When it is durable, it takes effect for all requests at once.
     async fn write(&self, change: Change, epochs: Epochs) -> Result<(), StoreError> {
-        let _entered = self.store.abilities().enter()?;
+        let _entered = self.store.fence().enter()?;
         if let Change::Type(name, TypeRecord { props, active: true, .. }) = &change {
-            self.store.settle_type(name, props.n_val).await?;
+            self.store.mode().settle_type(name, props.n_val).await?;
         }
         let since = self.known().version;
         let mut receipt = Receipt::default();
@@ -182,7 +176,7 @@ async fn follow(mut changes: watch::Receiver<u64>, shared: Weak<Shared>) {
         let version = *changes.borrow_and_update();
         if let Err(error) = shared.reload_to(version).await {
             // The next attempt often succeeds.
-            if !shared.store.knows_records() {
+            if !shared.store.mode().knows_records() {
                 tracing::warn!(%error, "cannot reload bucket types and properties");
             }
             changes.mark_changed();
@@ -194,9 +188,6 @@ async fn follow(mut changes: watch::Receiver<u64>, shared: Weak<Shared>) {
 
 impl Buckets {
     /// Reads all bucket types and properties from the store.
-    ///
-    /// # Errors
-    /// When the records cannot be read.
     pub(super) async fn load(
         store: Arc<dyn Store>,
         n_val_default: u32,
@@ -206,18 +197,16 @@ impl Buckets {
         // This comes before the records are read, so that no change in between is missed.
         let changes = store.record_changes();
         let mut known = Known::load(&*store).await?;
-        known.publish_feeds(&*store, None);
+        known.publish_feeds(store.change_log(), None);
         let known = RwLock::new(known);
         let shared = Arc::new(Shared { store, known, changing: Arc::default(), changed: watch::Sender::new(()) });
-        if let Some(changes) = changes {
-            task::spawn("the bucket property reload task", follow(changes, Arc::downgrade(&shared)));
-        }
+        task::spawn("the bucket property reload task", follow(changes, Arc::downgrade(&shared)));
         Ok(Self { n_val_default, name_size_bytes_max, default_props: Arc::new(default_props), shared })
     }
 
     /// Takes in all changes that other servers have acknowledged.
     pub(crate) async fn refresh(&self) -> Result<(), StoreError> {
-        let Some(records) = self.shared.store.abilities().shared_records else { return Ok(()) };
+        let Some(records) = self.shared.store.mode().shared_records() else { return Ok(()) };
         records.refresh().await?;
         self.shared.reload().await
     }
@@ -229,7 +218,7 @@ impl Buckets {
 
     /// Takes in the changes of other servers that are due before a request. If that fails, the known records stay.
     pub(super) async fn catch_up(&self) {
-        let Some(records) = self.shared.store.abilities().shared_records else { return };
+        let Some(records) = self.shared.store.mode().shared_records() else { return };
         let (version, deadline) = records.due().await;
         if self.shared.known().version < version {
             drop(timeout_at(deadline, self.shared.reload_to(version)).await);
@@ -242,7 +231,7 @@ impl Buckets {
         mut decide: impl FnMut() -> Result<Option<Change>, E> + Send + Sync,
     ) -> Result<(), E> {
         self.change_here(&mut decide).await?;
-        if let Some(records) = self.shared.store.abilities().shared_records {
+        if let Some(records) = self.shared.store.mode().shared_records() {
             records.propagate().await;
         }
         Ok(())
@@ -281,24 +270,6 @@ impl Buckets {
                 continue;
             }
             let epochs = self.shared.known().epochs_after(&change);
-            let needs_entries = match change {
-                Change::Catalog(CatalogChange::Index(_, Some(_))) => Some("search_index"),
-                _ => epochs.feed.map(|_| CHANGES_RETENTION_MS),
-            };
-            if let Some((property, log)) = needs_entries.zip(self.shared.store.abilities().change_log)
-                && log.has_old_writers().await?
-            {
-                return Err(PropsError(vec![PropertyError::new(property, Reason::Text(OLD_WRITERS.to_owned()))]).into());
-            }
-            if let Some(deadlines) = self.shared.store.abilities().deadlines.filter(|_| change.has_deadlines())
-                && deadlines.has_old_servers().await?
-            {
-                return Err(PropsError(vec![PropertyError::new(
-                    EXPIRE_AT_FIELD,
-                    Reason::Text(OLD_SERVERS.to_owned()),
-                )])
-                .into());
-            }
             let shared = self.shared.clone();
             let writing = run_to_completion(async move {
                 shared.write(change, epochs).await?;
@@ -366,14 +337,11 @@ impl Buckets {
     }
 
     /// Changes the properties of a bucket. `Inherits::after` says what it inherits afterwards.
-    ///
-    /// # Errors
-    /// When the change is refused, or cannot be written.
     pub async fn set_props(&self, bucket: BucketName, change: PropsChange) -> Result<(), EngineError> {
         self.set_props_if(bucket, change, |_| Inherits::ALL, |old, new| self.check_index(Some(old), new)).await
     }
 
-    /// Does the same for an import, whose bucket may name a search index that is missing here. The bucket stops
+    /// Sets properties for an import, whose bucket may name a search index that is missing here. The bucket stops
     /// inheriting Riak's properties from its type, as it did in Riak.
     pub(crate) async fn copy_props(&self, bucket: BucketName, change: PropsChange) -> Result<(), EngineError> {
         self.set_props_if(bucket, change, Inherits::copy_of, |_, _| Ok(())).await
@@ -405,14 +373,11 @@ impl Buckets {
 
     /// Fails if this server rejects client writes, for example because it is a standby.
     pub(crate) fn check_writable(&self) -> Result<(), EngineError> {
-        Ok(self.shared.store.abilities().fence.map_or(Ok(()), |fence| fence.enter().map(drop))?)
+        Ok(self.shared.store.fence().enter().map(drop)?)
     }
 
     /// Removes the properties of a bucket, so that it has those of its type again. The bucket and its type need not
     /// exist.
-    ///
-    /// # Errors
-    /// When the change cannot be written.
     pub async fn reset_props(&self, bucket: &BucketName) -> Result<(), EngineError> {
         self.change(|| {
             let known = self.shared.known();
@@ -425,9 +390,6 @@ impl Buckets {
     }
 
     /// Changes the properties of an active type.
-    ///
-    /// # Errors
-    /// When the change is refused, or cannot be written.
     pub async fn update_type(&self, name: Bytes, change: PropsChange) -> Result<(), TypeError> {
         if name == DEFAULT_TYPE {
             return Err(TypeError::Default);
@@ -453,7 +415,7 @@ mod tests {
     use crate::domain::dot::ActorId;
     use crate::domain::props::Property;
     use crate::domain::quorum::Quorum;
-    use crate::store::memory::MemoryStore;
+    use crate::tests::SlowStore;
 
     fn change(properties: &[Property]) -> PropsChange {
         PropsChange { properties: properties.to_vec() }
@@ -464,7 +426,7 @@ mod tests {
     }
 
     async fn buckets() -> (Arc<dyn Store>, Buckets) {
-        let store: Arc<dyn Store> = Arc::new(MemoryStore::new(ActorId(1)));
+        let store: Arc<dyn Store> = Arc::new(SlowStore::new(ActorId(1)));
         let buckets = load(store.clone()).await.unwrap();
         (store, buckets)
     }
@@ -493,7 +455,7 @@ mod tests {
 
     #[tokio::test]
     async fn servers_that_start_at_the_same_time_create_the_default_types_together() {
-        let store: Arc<dyn Store> = Arc::new(MemoryStore::new(ActorId(1)));
+        let store: Arc<dyn Store> = Arc::new(SlowStore::new(ActorId(1)));
         let mut starts = Vec::new();
         for _ in 0..20 {
             starts.push(load(store.clone()).await.unwrap());
@@ -554,7 +516,7 @@ mod tests {
     async fn changing_one_bucket_does_not_rebuild_the_feeds_of_others() {
         let (store, buckets) = buckets().await;
         let [first, second] = ["first", "second"].map(|name| BucketName::new(None, name.into()));
-        let with_feed = || change(&[Property::Other("changes_retention_ms".into(), "60000".into())]);
+        let with_feed = || change(&[Property::ChangesRetentionMs(60_000)]);
         buckets.set_props(first.clone(), with_feed()).await.unwrap();
         let before = buckets.feeds();
         buckets.set_props(second, with_feed()).await.unwrap();
@@ -592,12 +554,15 @@ mod tests {
         let (own, before) = (BucketName { bucket_type: "t".into(), bucket: "x".into() }, buckets.type_props(b"t"));
         buckets.activate_type("t".into()).await.unwrap();
         for props in [before, buckets.type_props(b"t"), buckets.props(&own)].map(Option::unwrap) {
-            assert_eq!((props.deadline_field(), &props.others["unused_expire_at_field"][..]), (None, r#""until""#));
+            assert_eq!(
+                (props.deadline_field(), &props.extensions.inert["unused_expire_at_field"][..]),
+                (None, r#""until""#)
+            );
         }
-        let field = Property::Other(EXPIRE_AT_FIELD.into(), r#""new""#.into());
+        let field = Property::ExpireAtField("new".into());
         buckets.update_type("t".into(), change(&[field])).await.unwrap();
         let props = load(store).await.unwrap().type_props(b"t").unwrap();
-        assert_eq!(props.deadline_field().as_deref(), Some(&b"new"[..]));
+        assert_eq!(props.deadline_field(), Some(&b"new"[..]));
     }
 
     #[tokio::test]
@@ -613,9 +578,9 @@ mod tests {
         let buckets = load(store.clone()).await.unwrap();
         let own = BucketName { bucket_type: "t".into(), bucket: "x".into() };
         for props in [buckets.type_props(b"t").unwrap(), buckets.props(&own).unwrap()] {
-            assert_eq!((props.expire_after(), &props.others["unused_expire_after_ms"][..]), (None, "5"));
+            assert_eq!((props.expire_after(), &props.extensions.inert["unused_expire_after_ms"][..]), (None, "5"));
         }
-        let expiry = Property::Other("expire_after_ms".into(), "7".into());
+        let expiry = Property::ExpireAfterMs(7);
         buckets.update_type("t".into(), change(&[expiry])).await.unwrap();
         let props = load(store).await.unwrap().type_props(b"t").unwrap();
         assert_eq!(props.expire_after().map(|age| age.as_millis()), Some(7));
@@ -632,7 +597,7 @@ mod tests {
         )
         .await;
         let props = load(store.clone()).await.unwrap().type_props(b"t").unwrap();
-        assert_eq!((props.n_val, props.w, &props.others["x"][..]), (2, Quorum::QUORUM.0, "[1]"));
+        assert_eq!((props.n_val, props.w, &props.extensions.inert["x"][..]), (2, Quorum::QUORUM.0, "[1]"));
         write(r#"{"version": 4, "active": "no"}"#).await;
         let refused = load(store.clone()).await.err().unwrap();
         assert_eq!(refused.to_string(), "the bucket properties in this data directory were written by a later release");
@@ -658,7 +623,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_copy_from_an_earlier_release_follows_an_equal_ttl_of_its_type_only_to_a_longer_one() {
-        let ttl = |ms: &str| change(&[Property::Other("expire_after_ms".into(), ms.into())]);
+        let ttl = |ms: &str| change(&[Property::ExpireAfterMs(ms.parse().unwrap())]);
         for (of_type, before, updated, after) in [
             ("5000", Some(5000), "0", Some(0)),
             ("5000", Some(5000), "6000", Some(6000)),
@@ -690,9 +655,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_bucket_loses_the_inherited_properties_that_its_type_loses() {
-        let store: Arc<dyn Store> = Arc::new(MemoryStore::new(ActorId(1)));
+        let store: Arc<dyn Store> = Arc::new(SlowStore::new(ActorId(1)));
         let mut defaults = BucketProps { search_index: Some("i".into()), ..BucketProps::of_default_type(3) };
-        defaults.others.insert("expire_after_ms".into(), "5000".into());
+        defaults.extensions.expire_after_ms = Some(5000);
         let name = BucketName::new(None, "x".into());
         let buckets = Buckets::load(store.clone(), 3, defaults, 1000).await.unwrap();
         buckets.set_props(name.clone(), change(&[Property::BasicQuorum(true)])).await.unwrap();
@@ -724,22 +689,24 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn servers_take_in_what_others_change_and_lose_no_change() {
-        let (store, first) = buckets().await;
-        let second = load(store.clone()).await.unwrap();
+        let fronts = crate::tests::cassandra_sim::front::Front::two().await;
+        let (first, second) = (fronts[0].engine.buckets(), fronts[1].engine.buckets());
+        let types_before = first.types().len();
         first.create_type("t".into(), change(&[])).await.unwrap();
         // The second server may or may not know of the change by now.
         second.create_type("u".into(), change(&[])).await.unwrap();
         second.activate_type("t".into()).await.unwrap();
         while !first.find_type(b"t").unwrap().active {
-            tokio::task::yield_now().await;
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        let (one, other) = (change(&[Property::NVal(5)]), change(&[Property::BasicQuorum(true)]));
+        let (one, other) = (change(&[Property::R(Quorum(1))]), change(&[Property::BasicQuorum(true)]));
         let (a, b) = tokio::join!(first.update_type("t".into(), one), second.update_type("t".into(), other));
         assert!(a.is_ok() && b.is_ok());
-        let props = load(store).await.unwrap().type_props(b"t").unwrap();
-        assert!(props.n_val == 5 && props.basic_quorum);
-        assert_eq!(first.types().len(), 2);
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        let props = first.type_props(b"t").unwrap();
+        assert!(props.r == 1 && props.basic_quorum);
+        assert_eq!(first.types().len(), types_before + 2);
     }
 }

@@ -18,23 +18,23 @@ use crate::domain::printable;
 use crate::domain::props::{BucketProps, EXPIRE_AFTER_MS, EXPIRE_AT_FIELD, Inherits};
 use crate::domain::search::{IndexRecord, SchemaRecord};
 use crate::engine::error::EngineError;
-use crate::store::{Records, Store, records};
+use crate::store::{RecordStore, Records, records};
 use crate::support::receipt::StoreError;
 
 /// The version of the records. A release that changes their meaning raises it, and can read all earlier versions. The
 /// first records had no version. They count as version 0, and lack some properties.
 const RECORD_VERSION: u32 = 1;
-/// That of a record that turns a feed on, or has only epochs. Releases that would write without entries refuse it.
+/// The version of a record that turns a feed on, or has only epochs. Releases that would write without entries refuse it.
 const FEED_RECORD_VERSION: u32 = 2;
-/// That of a record that turns deadlines on. Releases that would ignore deadlines refuse it.
+/// The version of a record that turns deadlines on. Releases that would ignore deadlines refuse it.
 const DEADLINE_RECORD_VERSION: u32 = 3;
 /// The byte before the XML of a schema.
 const SCHEMA_VERSION: u8 = 1;
 
-/// 1b90bd7 stored any property without effect. If it had the name of the expiry, it gets this one, so that an upgrade
-/// removes no objects.
+/// The new name of an `expire_after_ms` that was stored before that property had an effect, so that an upgrade removes
+/// no objects.
 const UNUSED_EXPIRY: &str = "unused_expire_after_ms";
-/// The same for `expire_at_field`, which releases up to 0.4.0 stored without effect.
+/// The new name of an `expire_at_field` that releases up to 0.4.0 stored without effect.
 const UNUSED_DEADLINE_FIELD: &str = "unused_expire_at_field";
 
 // The names of the records begin with these.
@@ -131,17 +131,16 @@ pub(super) struct Known {
     /// The [epochs](super::epochs) in the records of types and buckets.
     pub(super) type_epochs: HashMap<Bytes, u64>,
     pub(super) bucket_epochs: HashMap<BucketName, u64>,
-    /// Those of [search](super::search).
     pub(super) type_search_epochs: HashMap<Bytes, u64>,
     pub(super) bucket_search_epochs: HashMap<BucketName, u64>,
     pub(super) indexes: BTreeMap<Bytes, IndexRecord>,
     pub(super) schemas: BTreeMap<Bytes, SchemaRecord>,
-    /// These are in no record.
+    /// From the configuration, not from a record.
     pub(super) search: SearchSettings,
     /// The record [`records::HISTORY`].
     pub(super) history: u64,
     pub(super) expiry_rules: Arc<Rules>,
-    /// What follows from all this.
+    /// Derived from the other fields.
     pub(super) feeds: Arc<Feeds>,
 }
 
@@ -224,7 +223,7 @@ impl Change {
     }
 
     /// Whether the record has properties that turn deadlines on.
-    pub(super) fn has_deadlines(&self) -> bool {
+    fn has_deadlines(&self) -> bool {
         match self {
             Self::Type(_, record) => {
                 record.pending.iter().chain([&record.props]).any(|props| props.deadline_field().is_some())
@@ -275,7 +274,7 @@ impl Known {
         own.or_else(|| self.type_props(&bucket.bucket_type, of_default_type))
     }
 
-    /// The same for a type.
+    /// The properties of an active type.
     pub(super) fn type_props(&self, name: &[u8], of_default_type: &Arc<BucketProps>) -> Option<Arc<BucketProps>> {
         if name == DEFAULT_TYPE {
             return Some(of_default_type.clone());
@@ -284,10 +283,7 @@ impl Known {
     }
 
     /// Reads all records.
-    ///
-    /// # Errors
-    /// When they cannot be read.
-    pub(super) async fn load(store: &dyn Store) -> Result<Self, EngineError> {
+    pub(super) async fn load(store: &dyn RecordStore) -> Result<Self, EngineError> {
         let Records { version, records } = store.records().await?;
         let history = records::find(&records, records::HISTORY).map_or(0, |history| xxh3_64(history));
         let expiry_rules = Arc::new(Rules::of_records(&records));
@@ -362,7 +358,6 @@ struct Versioned<T> {
 struct VersionOnly {
     #[serde(default)]
     version: u32,
-    /// Earlier releases pass over this field, and so can share a cluster with this one.
     #[serde(default)]
     knows_expiry: bool,
     feed_epoch: Option<u64>,
@@ -393,8 +388,8 @@ fn decode<T: DeserializeOwned>(
             (!knows_expiry, EXPIRE_AFTER_MS, UNUSED_EXPIRY),
             (has_unused_field, EXPIRE_AT_FIELD, UNUSED_DEADLINE_FIELD),
         ] {
-            if is_unused && let Some(value) = props.others.remove(name) {
-                props.others.insert(new_name.to_owned(), value);
+            if is_unused {
+                props.extensions.rename(name, new_name);
             }
         }
     }

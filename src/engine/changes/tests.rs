@@ -9,12 +9,11 @@ use tokio::time::{Instant, sleep};
 
 use super::{FeedError, Since};
 use crate::domain::datatype::Operation;
-use crate::domain::dot::{ActorId, Time};
 use crate::domain::feed::Token;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::props::{Property, PropsChange};
 use crate::engine::{Engine, EngineError, EngineOptions, ExpiryOptions, Update, WriteOptions};
-use crate::store::cassandra::database::{Consistency, Database, DatabaseError, Part, Query, Slice, Slot, Table};
+use crate::store::cassandra::database::{Consistency, Database, DatabaseError, Part, Query, Slice, Table};
 use crate::store::cassandra::{CassandraOptions, CassandraStore, Clock};
 use crate::support::receipt::{Receipt, StoreError};
 use crate::tests::cassandra_sim::cluster::{Call, Cluster, Message, Network, ServerLink, TestClock};
@@ -56,7 +55,7 @@ fn bucket() -> BucketName {
 }
 
 async fn retain(front: &Front, minutes: u64) -> Result<(), String> {
-    let properties = vec![Property::Other("changes_retention_ms".into(), (minutes * 60_000).to_string())];
+    let properties = vec![Property::ChangesRetentionMs(minutes * 60_000)];
     front.engine.buckets().set_props(bucket(), PropsChange { properties }).await.map_err(|error| format!("{error:?}"))
 }
 
@@ -176,14 +175,4 @@ async fn entries_last_for_their_retention_and_then_leave_one_row() {
         rows += first.link.read(query, Consistency::Quorum, MINUTE).await.unwrap().rows.len();
     }
     assert_eq!(rows, 1);
-}
-
-#[tokio::test(start_paused = true)]
-async fn no_feed_begins_while_an_earlier_release_has_a_lease() {
-    let [front, _] = Front::two().await;
-    let old = Slot { actor: ActorId(1), holder: Some(u128::MAX), version: 1, bound: Time(1 << 62) };
-    assert!(front.link.put_slot(2, None, &old).await.unwrap());
-    assert!(retain(&front, 1).await.unwrap_err().contains("upgrade all servers"));
-    front.cluster.free_slot_of(old.actor);
-    retain(&front, 1).await.unwrap();
 }

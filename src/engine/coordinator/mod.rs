@@ -14,6 +14,7 @@ pub(super) use self::change::{Change, Kind, Planned, Resolution, Size, Write};
 use self::permit::ObjectPermit;
 pub(crate) use self::transaction::Aborted;
 pub(super) use self::transaction::{Transaction, TransactionKey};
+use super::error::RefusedFor;
 use super::idempotency::Once;
 use super::large::Turn;
 use super::reads::unhurried;
@@ -25,11 +26,11 @@ use crate::domain::expiry::Expiry;
 use crate::domain::object::ObjectError;
 use crate::domain::precondition::Unmet;
 use crate::domain::quorum::Level;
-use crate::domain::refusal::{Reason, Refusal};
+use crate::domain::refusal::{FinalRefusal, Reason};
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::used_keys::KeyedWrite;
 use crate::store::{Demand, OtherDatacenters, Replication};
-use crate::support::receipt::{Receipt, RefusedFor, StoreError};
+use crate::support::receipt::{Receipt, StoreError};
 
 /// How a write has ended.
 #[must_use]
@@ -75,8 +76,7 @@ impl<'a> Coordinator<'a> {
             let reserving = write.engine.inner.reserve_key(key, write.props, write.guarantees, write.demand, receipt);
             match Box::pin(reserving).await {
                 // An invalid update reports its validation error instead. Other key errors may hide an applied attempt.
-                Err(EngineError::Store(error))
-                    if error == StoreError::KeyReused && validated.is_err() && write.kind.is_update() => {}
+                Err(EngineError::KeyReused) if validated.is_err() && write.kind.is_update() => {}
                 reserved => self.key = reserved?,
             }
         }
@@ -89,13 +89,7 @@ impl<'a> Coordinator<'a> {
         } else if let Err(error) = validated {
             Ending::Invalid(Box::new(error))
         } else {
-            if write.has_riak_context() {
-                Box::pin(write.translate_contexts(receipt)).await?;
-                write.decode_context()?;
-            }
-            if let Some(preparing) = change.prepare(write) {
-                preparing.await?;
-            }
+            prepare(write, change, receipt).await?;
             if let Some(sink) = result {
                 Box::pin(result::check(write, change, sink, receipt)).await?;
             }
@@ -184,10 +178,7 @@ impl<'a> Coordinator<'a> {
     ) -> Result<Option<Ending>, EngineError> {
         let Write { engine, name, props, demand, .. } = *write;
         self.sync = engine.inner.sync_on_write(props, write.guarantees.sync_on_write, receipt);
-        let mut selections = change.selections(write);
-        if self.assumes_alive || (write.kind.is_update() && write.expiry.has_deadlines()) {
-            select_end(write, &mut selections);
-        }
+        let selections = select(write, change, self.assumes_alive);
         let mut ending = None;
         let resolve = |seen: LiveCells| {
             if self.assumes_alive && may_have_expired(write, &seen) {
@@ -217,7 +208,7 @@ impl<'a> Coordinator<'a> {
         if write.guarantees.is_final {
             let unmet = if let Some(Ending::Unmet(unmet)) = &ending { Some(Ok(&**unmet)) } else { None };
             if let Some(reason) = written.as_ref().err().map(Err).or(unmet).and_then(final_reason) {
-                Box::pin(engine.inner.use_key(&mut self.key, Some(Refusal { entry: 0, reason }), receipt)).await?;
+                Box::pin(engine.inner.use_key(&mut self.key, Some(FinalRefusal { entry: 0, reason }), receipt)).await?;
             }
         }
         written.map_err(|error| write.failure(error))?;
@@ -266,6 +257,30 @@ impl<'a> Coordinator<'a> {
     }
 }
 
+/// Does the work of a write that cannot be done under its object's lock.
+#[inline]
+async fn prepare(
+    write: &mut Write<'_>,
+    change: &mut (impl Change + ?Sized),
+    receipt: &mut Receipt,
+) -> Result<(), EngineError> {
+    if write.has_riak_context() {
+        Box::pin(write.translate_contexts(receipt)).await?;
+        write.decode_context()?;
+    }
+    if let Some(preparing) = change.prepare(write) { preparing.await } else { Ok(()) }
+}
+
+/// The cells that a write reads under its object's lock.
+#[inline]
+fn select(write: &Write<'_>, change: &(impl Change + ?Sized), assumes_alive: bool) -> Vec<Selection> {
+    let mut selections = change.selections(write);
+    if assumes_alive || (write.kind.is_update() && write.expiry.has_deadlines()) {
+        select_end(write, &mut selections);
+    }
+    selections
+}
+
 /// Checks whether the context of a strongly consistent put is already stale, before the put claims its object. With
 /// several servers, a claim costs two transactions, and most puts to a busy key have a stale context.
 async fn is_late(write: &Write<'_>, receipt: &mut Receipt) -> Result<bool, EngineError> {
@@ -299,7 +314,7 @@ fn refused_before(reason: Reason, conditions: &Conditions) -> Result<Unmet, Engi
         Reason::OverLimit => RefusedFor::OverLimit,
         _ => RefusedFor::Conflict,
     };
-    reason.unmet(conditions).ok_or_else(|| StoreError::RefusedBefore { fault }.into())
+    reason.unmet(conditions).ok_or(EngineError::RefusedBefore { fault })
 }
 
 /// Adds the cells that [`may_have_expired`] needs.

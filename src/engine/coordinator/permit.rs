@@ -39,6 +39,11 @@ fn memory_bytes(brought_bytes: usize, objects: usize) -> usize {
 }
 
 impl Inner {
+    async fn write_memory(&self, bytes: usize, patience: Duration) -> Result<Option<WritePermit>, EngineError> {
+        let Some(budget) = self.store.write_budget() else { return Ok(None) };
+        budget.acquire_within(bytes, patience).await.map(Some).map_err(|_| EngineError::Timeout)
+    }
+
     /// Like [`bare_permit`](Self::bare_permit), for the objects of a transaction.
     pub(in crate::engine) async fn joint_permit(
         &self,
@@ -47,11 +52,7 @@ impl Inner {
         patience: Duration,
     ) -> Result<(Vec<ObjectLock<'_>>, Option<WritePermit>), EngineError> {
         self.removers.note_client_write();
-        let bytes = memory_bytes(brought_bytes, names.len());
-        let write = match self.store.write_budget() {
-            Some(budget) => Some(budget.acquire_within(bytes, patience).await.map_err(|_| EngineError::Timeout)?),
-            None => None,
-        };
+        let write = self.write_memory(memory_bytes(brought_bytes, names.len()), patience).await?;
         Ok((self.locks.lock_all(names.iter().copied(), patience).await?, write))
     }
 
@@ -69,7 +70,7 @@ impl Inner {
         self.uncounted_permit(name, brought_bytes, demand)
     }
 
-    /// The same for a write that no client has asked for.
+    /// The permit for a write that no client has asked for.
     pub(in crate::engine) async fn uncounted_permit(
         &self,
         name: &ObjectName,
@@ -77,12 +78,8 @@ impl Inner {
         demand: Demand,
     ) -> Result<ObjectPermit<'_>, EngineError> {
         let patience = demand.timeout;
-        let bytes = memory_bytes(brought_bytes, 1);
-        let write = match self.store.write_budget() {
-            Some(budget) => Some(budget.acquire_within(bytes, patience).await.map_err(|_| EngineError::Timeout)?),
-            None => None,
-        };
-        if self.store.abilities().datacenters.is_none() {
+        let write = self.write_memory(memory_bytes(brought_bytes, 1), patience).await?;
+        if self.store.mode().datacenters().is_none() {
             return Ok(ObjectPermit { _lock: self.locks.lock(name, patience).await?, _write: write, _claim: None });
         }
         Box::pin(async move {
@@ -117,7 +114,7 @@ impl Inner {
             let (mut permit, mut consulted) = (permit, Time::default());
             // A server whose clock is behind may still be updating the map. The first attempt has not consulted other
             // datacenters, so it cannot remove the map if there are any.
-            let may_wait = demand.is_conditional || self.store.abilities().datacenters.is_none();
+            let may_wait = demand.is_conditional || self.store.mode().datacenters().is_none();
             let is_conditional = may_wait && self.must_claim_to_remove(&expiry);
             let mut removal = Demand { is_conditional, ..demand };
             while self.remove_expired(name, (&expiry, Duration::ZERO), consulted, removal).await? == Removal::Undecided
@@ -154,7 +151,7 @@ impl Inner {
     pub(super) fn must_claim_to_remove(&self, expiry: &Expiry) -> bool {
         expiry.register().is_some()
             && self.is_shared()
-            && self.store.abilities().datacenters.is_none_or(|datacenters| datacenters.status().unreachable.is_empty())
+            && self.store.mode().datacenters().is_none_or(|datacenters| datacenters.status().unreachable.is_empty())
     }
 
     async fn claim_turn(&self, name: &ObjectName, patience: Duration) -> Result<Box<ClaimTurn<'_>>, EngineError> {
@@ -170,7 +167,7 @@ impl Inner {
         expiry: &Expiry,
         demand: Demand,
     ) -> Result<ObjectPermit<'a>, EngineError> {
-        let Some(datacenters) = self.store.abilities().datacenters else { return Ok(permit) };
+        let Some(datacenters) = self.store.mode().datacenters() else { return Ok(permit) };
         drop(permit._lock);
         let mut turn = match permit._claim {
             Some(turn) => turn,
@@ -190,7 +187,7 @@ impl Inner {
         name: &ObjectName,
         patience: Duration,
     ) -> Result<ObjectPermit<'a>, EngineError> {
-        let Some(datacenters) = self.store.abilities().datacenters else { return Ok(permit) };
+        let Some(datacenters) = self.store.mode().datacenters() else { return Ok(permit) };
         let started = Instant::now();
         while datacenters.is_in_doubt(name) {
             drop(permit._lock);

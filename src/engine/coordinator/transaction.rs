@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use super::change::{Kind, Planned, Size};
-use super::{final_reason, refused_before};
+use super::{final_reason, prepare, refused_before, select};
 use crate::domain::datatype::condition::Conditions;
 use crate::domain::delta::Delta;
 use crate::domain::dot::Time;
@@ -14,7 +14,7 @@ use crate::domain::idempotency::UsedKey;
 use crate::domain::imported::{Generation, generation_of};
 use crate::domain::key::ObjectName;
 use crate::domain::precondition::Unmet;
-use crate::domain::refusal::{Reason, Refusal};
+use crate::domain::refusal::{FinalRefusal, Reason};
 use crate::domain::selection::LiveCells;
 use crate::engine::expiry::Removal;
 use crate::engine::idempotency::Once;
@@ -59,12 +59,12 @@ impl<E: Into<EngineError>> From<E> for Aborted {
 
 impl Aborted {
     /// The refusal to store, if the stored data has caused it.
-    fn final_refusal(&self) -> Option<Refusal> {
+    fn final_refusal(&self) -> Option<FinalRefusal> {
         let reason = match &self.reason {
             Err(EngineError::Store(StoreError::TooLarge { .. } | StoreError::ManyRows { .. })) => Reason::OverLimit,
             reason => final_reason(reason.as_ref())?,
         };
-        Some(Refusal { entry: self.entry.map_or(u8::MAX, |entry| entry as u8), reason })
+        Some(FinalRefusal { entry: self.entry.map_or(u8::MAX, |entry| entry as u8), reason })
     }
 
     pub(in crate::engine) fn at<E: Into<EngineError>>(entry: usize) -> impl FnOnce(E) -> Self {
@@ -174,13 +174,7 @@ impl<'e, 'a> Transaction<'e, 'a> {
         for (at, Planned { write, change, .. }) in self.entries.iter_mut().enumerate() {
             // Waiting for more memory while an earlier write holds some could deadlock with another transaction.
             write.may_wait_for_memory = !size.has_edit;
-            if write.has_riak_context() {
-                Box::pin(write.translate_contexts(receipt)).await.map_err(Aborted::at(at))?;
-                write.decode_context().map_err(Aborted::at(at))?;
-            }
-            if let Some(preparing) = change.prepare(write) {
-                preparing.await.map_err(Aborted::at(at))?;
-            }
+            prepare(write, &mut **change, receipt).await.map_err(Aborted::at(at))?;
             let prepared = change.size();
             size.is_large |= prepared.is_large;
             size.has_edit |= prepared.has_edit;
@@ -202,14 +196,11 @@ impl<'e, 'a> Transaction<'e, 'a> {
         let key = key.map(|KeyedWrite { id, fingerprint, .. }| UsedKey { id, fingerprint, time: inner.clock.now() });
         inner.commit_together(deltas, key, ROWS_BYTES_MAX, receipt)?;
         for (write, imported) in written {
-            inner.watched.note_write(write.name);
-            receipt.note_applied();
             if let Some(imported) = imported {
                 inner.note_written(write.name, imported, receipt).await?;
             }
             if write.kind == Kind::Delete {
-                let state = inner.store.inspect(write.name, write.demand, receipt).await?;
-                self.engine.notice_tombstones(write.name, &state.values.cells);
+                self.engine.find_tombstones(write.name, receipt).await?;
             }
         }
         Ok(now)
@@ -230,7 +221,7 @@ impl<'e, 'a> Transaction<'e, 'a> {
                 let expiry = (&write.expiry, Duration::ZERO);
                 match inner.remove_expired(write.name, expiry, Time::default(), write.demand).await? {
                     Removal::Gone => Ok(()),
-                    Removal::Alive | Removal::Undecided => Err(EngineError::from(StoreError::WrongClock)),
+                    Removal::Alive | Removal::Undecided => Err(EngineError::WrongClock),
                 }
             };
             Box::pin(removing).await.map_err(Aborted::at(at))?;
@@ -240,10 +231,7 @@ impl<'e, 'a> Transaction<'e, 'a> {
 
     async fn resolve(&mut self, entry: usize, receipt: &mut Receipt) -> Result<Option<Resolved>, Aborted> {
         let Planned { write, change, .. } = &mut self.entries[entry];
-        let mut selections = change.selections(write);
-        if write.kind.is_update() && write.expiry.has_deadlines() {
-            super::select_end(write, &mut selections);
-        }
+        let selections = select(write, &**change, false);
         let mut imported = None;
         let mut resolution = Ok(None);
         let resolve = |seen: LiveCells| {
@@ -264,7 +252,7 @@ impl<'e, 'a> Transaction<'e, 'a> {
         }
     }
 
-    fn refused_before(&self, Refusal { entry, reason }: Refusal) -> Aborted {
+    fn refused_before(&self, FinalRefusal { entry, reason }: FinalRefusal) -> Aborted {
         let refused = self.entries.get(usize::from(entry));
         let conditions = refused.map_or(Conditions::NONE, |it| it.change.conditions());
         Aborted { entry: refused.map(|_| entry.into()), reason: refused_before(reason, conditions) }

@@ -41,7 +41,7 @@ impl Inner {
             return Policy::default();
         }
         let has_feed = props.changes_retention().is_some() || self.buckets.is_attached(props);
-        let margin = self.store.abilities().change_log.filter(|_| has_feed).map_or(MARGIN, |log| log.delay() * 2);
+        let margin = if has_feed { self.store.change_log().delay() * 2 } else { MARGIN };
         Policy { expiry, margin }
     }
 
@@ -102,7 +102,7 @@ impl Inner {
     /// Removes an object that has expired by a rule, if the current properties of its bucket agree with that rule.
     async fn remove_due(&self, name: &ObjectName, policy: &Policy) -> Result<Removal, EngineError> {
         // A standby keeps the entry until the removal arrives from its primary.
-        let is_fenced = self.store.abilities().fence.is_some_and(|fence| fence.cause().is_some());
+        let is_fenced = self.store.fence().cause().is_some();
         let (Ok(_unpaused), false) = (self.expiry_sweep.try_read(), is_fenced) else { return Ok(Removal::Undecided) };
         let demand = self.majority_in(&name.bucket);
         let consulted = self.clock.now();
@@ -112,7 +112,7 @@ impl Inner {
         self.buckets.catch_up().await;
         let is_current = self.buckets.props(&name.bucket).is_some_and(|props| self.policy(&props) == *policy);
         // A jump that is in doubt may be followed during the removal, and the margin would not cover it.
-        if !is_current || !self.store.knows_records() || wall_clock::is_in_doubt() {
+        if !is_current || !self.store.mode().knows_records() || wall_clock::is_in_doubt() {
             return Ok(Removal::Undecided);
         }
         let margin = policy.margin + wall_clock::unconfirmed_lead();

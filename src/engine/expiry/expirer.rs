@@ -9,16 +9,16 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::checks::{MARGIN, PAUSE, report};
-use super::rebuild::{self, NoQueue};
+use super::rebuild;
 use crate::engine::Inner;
-use crate::store::expiry_queue::{ExpiryQueue, PAGE_ENTRIES};
+use crate::store::expiry_queue::PAGE_ENTRIES;
 use crate::support::receipt::StoreError;
 use crate::support::telemetry::task::{self, AbortOnDropHandle};
 
 /// Starts the task. It ends when the result is dropped.
 pub(in crate::engine) fn start(inner: &Arc<Inner>) -> AbortOnDropHandle<()> {
     let removing = run(Arc::downgrade(inner), inner.buckets.changes());
-    let rebuilding = rebuild::run(Arc::downgrade(inner), inner.buckets.changes(), NoQueue::default());
+    let rebuilding = rebuild::run(Arc::downgrade(inner), inner.buckets.changes());
     AbortOnDropHandle::new(task::spawn("the removal of expired objects", async {
         _ = join(removing, rebuilding).await
     }))
@@ -28,13 +28,12 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
     // The serial number of the latest rule, and whether a feed waits for removals.
     let mut known = (0, false);
     while let Some(inner) = inner.upgrade() {
-        let Some(queue) = inner.store.abilities().expiry_queue else { return };
         let rules = inner.buckets.expiry_rules();
         if rules.latest != known.0 {
             known = (rules.latest, rules.all().any(|it| it.policy.expiry.is_on() && it.policy.margin < MARGIN));
         }
         if rules.latest > 0 {
-            report(process_due(&inner, queue).await);
+            report(process_due(&inner).await);
         }
         // Entries become due at whole seconds.
         let into_second = Duration::from_millis(inner.clock.wall().subsec_millis().into());
@@ -47,11 +46,11 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
     }
 }
 
-async fn process_due(inner: &Inner, queue: &dyn ExpiryQueue) -> Result<(), StoreError> {
+async fn process_due(inner: &Inner) -> Result<(), StoreError> {
     let Some(mut pacer) = inner.removers.begin_despite_fence().await else { return Ok(()) };
     let check = |names| Box::pin(inner.check_all(names)) as _;
     let mut expired = inner.expired_count();
-    while inner.has_reliable_clock() && queue.process(inner.cautious_time(), &check).await? {
+    while inner.has_reliable_clock() && inner.store.expiry_queue().process(inner.cautious_time(), &check).await? {
         let removed = (inner.expired_count() - expired) as usize;
         expired += removed as u64;
         inner.removers.rest_despite_fence(&mut pacer, removed, PAGE_ENTRIES.saturating_sub(removed)).await;

@@ -21,8 +21,7 @@ use crate::domain::props::BucketProps;
 use crate::domain::search::IndexRecord;
 use crate::domain::selection::LiveCells;
 use crate::store::{Demand, ObjectState, Seen};
-use crate::support::receipt::{Receipt, StoreError};
-use crate::support::telemetry::health::Notice;
+use crate::support::receipt::Receipt;
 use crate::support::wall_clock;
 
 /// The outcome of an attempt to remove an expired object.
@@ -74,16 +73,7 @@ impl Engine {
             None => catalog.indexes_type(*id, &rule.scope.bucket_type),
         };
         let rules = self.inner.buckets.expiry_rules();
-        Ok(rules.all().filter(is_indexed).try_for_each(|rule| self.inner.check_clock(&rule.policy.expiry))?)
-    }
-
-    /// Reports a server that ignores deadlines, if any bucket has them.
-    pub(crate) fn expiry_notice(&self) -> Option<Notice> {
-        self.inner.store.abilities().expiry_queue.filter(|queue| queue.has_old_server())?;
-        self.inner.buckets.expiry_rules().all().find(|rule| rule.policy.expiry.has_deadlines())?;
-        let problem = "it serves and updates expired objects: find it with `ombak cassandra slots`, and stop it";
-        let text = "ignored by a server with an earlier release".to_owned();
-        Some(Notice { name: "deadlines".to_owned(), text, problem: Some(problem.to_owned()) })
+        rules.all().filter(is_indexed).try_for_each(|rule| self.inner.check_clock(&rule.policy.expiry))
     }
 
     /// The last moment at which an object is alive, since 1970. `None` if it never expires or does not exist.
@@ -103,7 +93,7 @@ impl Inner {
         Expiry::of(props, self.options.expiry.after_default)
     }
 
-    /// The same for the present properties of a bucket.
+    /// The expiry under the present properties of a bucket.
     pub(super) fn expiry_in(&self, bucket: &BucketName) -> Expiry {
         self.buckets.props(bucket).map_or_else(Expiry::off, |props| self.expiry(&props))
     }
@@ -121,14 +111,14 @@ impl Inner {
     }
 
     fn has_reliable_clock(&self) -> bool {
-        !wall_clock::is_in_doubt() && self.store.abilities().clocks.is_none_or(|clocks| clocks.has_right_time())
+        !wall_clock::is_in_doubt() && self.store.has_right_time()
     }
 
     /// Refuses a request for objects that can expire while the server knows that its clock may be wrong. The read of a
     /// write's result must not call this, because the error says that nothing was written.
     #[inline]
-    pub(super) fn check_clock(&self, expiry: &Expiry) -> Result<(), StoreError> {
-        if !expiry.is_on() || self.has_reliable_clock() { Ok(()) } else { Err(StoreError::WrongClock) }
+    pub(super) fn check_clock(&self, expiry: &Expiry) -> Result<(), EngineError> {
+        if !expiry.is_on() || self.has_reliable_clock() { Ok(()) } else { Err(EngineError::WrongClock) }
     }
 
     pub(super) fn expired_count(&self) -> u64 {
@@ -140,13 +130,13 @@ impl Inner {
         if self.has_passed(end) { Seen::default() } else { seen }
     }
 
-    /// [Inspects](crate::store::Store::inspect) an object, and also returns its end. An expired object has no values.
+    /// [Inspects](crate::store::Objects::inspect) an object, and also returns its end. An expired object has no values.
     pub(super) async fn inspect_unexpired(
         &self,
         name: &ObjectName,
         props: &BucketProps,
         receipt: &mut Receipt,
-    ) -> Result<(ObjectState, Option<Duration>), StoreError> {
+    ) -> Result<(ObjectState, Option<Duration>), EngineError> {
         let expiry = self.expiry(props);
         self.check_clock(&expiry)?;
         // An inspection lacks registers and the metadata of large values. The deadline is read first, because a later
@@ -171,8 +161,8 @@ impl Inner {
     ) -> Result<Removal, EngineError> {
         // What is removed depends on what was read, so both must meet.
         let demand = Demand { level: demand.level.at_least_majority(), ..demand };
-        // Where an age costs less than the object, it comes first.
-        if self.store.abilities().ages.is_some() {
+        // In a local store, reading the age costs less than reading the object.
+        if !self.is_shared() {
             match self.lifetime(name, expiry, demand, &mut Receipt::default()).await? {
                 None => return Ok(Removal::Gone),
                 Some(it) if it.is_alive(self.clock.wall().saturating_sub(margin)) => return Ok(Removal::Alive),
@@ -180,7 +170,7 @@ impl Inner {
             }
         }
         // A datacenter that has missed a shortened deadline can extend it at any later time, so it must be consulted.
-        let complete_until = self.store.abilities().datacenters.map(|datacenters| datacenters.complete_until(name));
+        let complete_until = self.store.mode().datacenters().map(|datacenters| datacenters.complete_until(name));
         let known_until = complete_until.map(|time| if expiry.register().is_some() { Time(0) } else { time });
         let mut removal = Removal::Gone;
         let resolve = |seen: LiveCells| {
@@ -193,7 +183,7 @@ impl Inner {
             // The removal cannot be undone, so a recent jump of the clock must not be its only reason.
             let is_older = wall_clock::suspect_since().is_some_and(|jump| lifetime.written < jump);
             if is_older && lifetime.is_alive(self.cautious_time()) {
-                return Err(StoreError::WrongClock.into());
+                return Err(EngineError::WrongClock);
             }
             let cutoff = |time: Time| Duration::from_micros(time.0).saturating_sub(margin);
             if known_until.is_some_and(|time| cutoff(time) <= renewable_until) && lifetime.is_alive(cutoff(consulted)) {

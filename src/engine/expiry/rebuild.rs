@@ -1,8 +1,7 @@
 //! Keeps the rules of the expiry queue in line with the buckets' properties, and queues the objects that existed before
 //! a rule (`docs/internals/expiry-design.md#rules-and-rebuilds`).
 
-use std::future::ready;
-use std::sync::{Mutex, PoisonError, Weak};
+use std::sync::Weak;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,19 +10,16 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::checks::{PAUSE, report};
-use crate::domain::expiry_rules::{QueueEntry, Rule, Rules, Scope};
+use crate::domain::expiry_rules::{Rule, Rules, Scope};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::{DeleteMode, Inner};
-use crate::store::StoreFuture;
-use crate::store::expiry_queue::{Check, ExpiryQueue, Gap, PAGE_ENTRIES, RebuildState};
+use crate::store::expiry_queue::{Gap, PAGE_ENTRIES, RebuildState};
 use crate::support::fault;
 use crate::support::receipt::{Receipt, StoreError};
 
 /// After comparing all properties, the task rests, so that a series of changes does not cause a comparison for each one.
 const SCOPES_PER_REST_MS: u64 = 16;
 const REST_MAX: Duration = Duration::from_secs(1);
-/// A store without a queue is scanned again after this time.
-const RESCAN_PAUSE: Duration = Duration::from_secs(60);
 
 /// How far the queue is complete.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -47,12 +43,11 @@ struct Position {
     key: Option<Bytes>,
 }
 
-pub(super) async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>, fallback: NoQueue) {
+pub(super) async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
     let mut task = Task::default();
     changes.mark_changed();
     while let Some(inner) = inner.upgrade() {
-        let queue = inner.store.abilities().expiry_queue.unwrap_or(&fallback);
-        let outcome = task.work(&inner, queue, &mut changes).await;
+        let outcome = task.work(&inner, &mut changes).await;
         let is_idle = outcome.is_ok() && inner.buckets.expiry_rules().latest == 0;
         report(outcome);
         drop(inner);
@@ -74,12 +69,7 @@ struct Task {
 }
 
 impl Task {
-    async fn work(
-        &mut self,
-        inner: &Inner,
-        queue: &dyn ExpiryQueue,
-        changes: &mut watch::Receiver<()>,
-    ) -> Result<(), StoreError> {
+    async fn work(&mut self, inner: &Inner, changes: &mut watch::Receiver<()>) -> Result<(), StoreError> {
         let Some(mut pacer) = inner.removers.begin_despite_fence().await else { return Ok(()) };
         let mut next_comparison = Instant::now();
         loop {
@@ -92,7 +82,7 @@ impl Task {
                 next_comparison = Instant::now() + REST_MAX;
             }
             let expired = inner.expired_count();
-            if !self.step(inner, queue).await? {
+            if !self.step(inner).await? {
                 if !self.has_current_rules {
                     changes.mark_changed();
                 }
@@ -104,14 +94,15 @@ impl Task {
     }
 
     /// Queues one page of objects. Returns false if there is nothing to do now.
-    async fn step(&mut self, inner: &Inner, queue: &dyn ExpiryQueue) -> Result<bool, StoreError> {
+    async fn step(&mut self, inner: &Inner) -> Result<bool, StoreError> {
+        let queue = inner.store.expiry_queue();
         let rules = inner.buckets.expiry_rules();
         if rules.latest == 0 || !inner.has_reliable_clock() {
             return Ok(false);
         }
         let Some(RebuildState { progress, gaps }) = queue.rebuild_state().await? else { return Ok(false) };
         let stored: Progress = progress.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default();
-        let settling_time = inner.store.abilities().change_log.map_or(Duration::ZERO, |log| log.settling_time());
+        let settling_time = inner.store.change_log().settling_time();
         let settled_at = inner.clock.wall().saturating_sub(settling_time);
         let Some(mut progress) = stored.resumed(inner.queue_history(), &rules, gaps, settled_at) else {
             return Ok(false);
@@ -148,7 +139,7 @@ impl Task {
 impl Inner {
     /// A number that changes when objects may have arrived without entries. The queue of a removed datacenter is lost.
     fn queue_history(&self) -> u64 {
-        let others = self.store.abilities().datacenters.map_or(0, |datacenters| datacenters.status().others.len());
+        let others = self.store.mode().datacenters().map_or(0, |datacenters| datacenters.status().others.len());
         self.feed_history() ^ others as u64
     }
 }
@@ -199,29 +190,10 @@ impl Progress {
     }
 
     async fn next_deleted(&mut self, inner: &Inner) -> Result<Vec<ObjectName>, StoreError> {
-        let (found, next) = inner.store.tombstones(self.tombstones.take().filter(|it| !it.is_empty())).await?;
+        let after = self.tombstones.take().filter(|it| !it.is_empty());
+        let Some(local) = inner.store.mode().local() else { return Ok(Vec::new()) };
+        let (found, next) = local.tombstones(after).await?;
         self.tombstones = next;
         Ok(found.into_iter().map(|(name, _)| name).collect())
-    }
-}
-
-/// Stands in for the queue of a store that has none. It forgets a finished rebuild, so all objects are checked again.
-#[derive(Default)]
-pub(super) struct NoQueue(Mutex<Option<(Instant, Bytes)>>);
-
-impl ExpiryQueue for NoQueue {
-    fn process<'a>(&'a self, _: Duration, _: &'a Check<'a>) -> StoreFuture<'a, bool> {
-        Box::pin(ready(Ok(false)))
-    }
-
-    fn save_rebuild(&self, _: Vec<QueueEntry>, progress: Bytes) -> StoreFuture<'_, ()> {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), progress));
-        Box::pin(ready(Ok(())))
-    }
-
-    fn rebuild_state(&self) -> StoreFuture<'_, Option<RebuildState>> {
-        let saved = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let progress = saved.filter(|(at, _)| at.elapsed() < RESCAN_PAUSE).map(|(_, progress)| progress);
-        Box::pin(ready(Ok(Some(RebuildState { progress, gaps: Vec::new() }))))
     }
 }

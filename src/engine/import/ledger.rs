@@ -185,7 +185,7 @@ impl Inner {
 impl Engine {
     /// Prepares the store for the ledger.
     pub(crate) async fn open_ledger(&self) -> Result<(), StoreError> {
-        self.inner.store.settle_type(&Bytes::from_static(LEDGER_TYPE), self.inner.options.n_val_default).await
+        self.inner.store.mode().settle_type(&Bytes::from_static(LEDGER_TYPE), self.inner.options.n_val_default).await
     }
 
     /// An entry of the ledger, and when it was written.

@@ -137,9 +137,6 @@ impl Engine {
 
     /// Removes the copy of an object that the source no longer has, if the verdict says so. With a `source`, an object
     /// from any other source is kept.
-    ///
-    /// # Errors
-    /// When the store fails.
     pub(crate) async fn import_absence(
         &self,
         name: &ObjectName,
@@ -187,13 +184,13 @@ mod tests {
     use crate::domain::props::{Property, PropsChange};
     use crate::domain::replacement::Replacement;
     use crate::engine::{DeleteMode, DeleteRequest, PutRequest};
-    use crate::store::memory::MemoryStore;
+    use crate::tests::SlowStore;
 
     #[tokio::test]
     async fn an_expired_copy_is_replaced_if_riak_has_extended_its_deadline() {
-        let engine = Engine::start(Arc::new(MemoryStore::new(ActorId(1))), EngineOptions::default()).await.unwrap();
+        let engine = Engine::start(Arc::new(SlowStore::new(ActorId(1))), EngineOptions::default()).await.unwrap();
         let name = ObjectName { bucket: BucketName::new(None, "b".into()), key: "k".into() };
-        let properties = vec![Property::Other("expire_at_field".into(), r#""until""#.into())];
+        let properties = vec![Property::ExpireAtField("until".into())];
         engine.buckets().set_props(name.bucket.clone(), PropsChange { properties }).await.unwrap();
         for (digest, deadline) in [(1, "1500000000"), (2, "9500000000")] {
             let content = Content { user_metadata: vec![("until".into(), deadline.into())], ..Content::default() };
@@ -207,7 +204,7 @@ mod tests {
     #[tokio::test]
     async fn a_copy_that_lost_its_record_in_a_crash_stays_removed() {
         let options = EngineOptions { delete_mode: DeleteMode::After(Duration::ZERO), ..EngineOptions::default() };
-        let engine = Engine::start(Arc::new(MemoryStore::new(ActorId(1))), options).await.unwrap();
+        let engine = Engine::start(Arc::new(SlowStore::new(ActorId(1))), options).await.unwrap();
         let receipt = &mut Receipt::default();
         for key in ["deleted", "put", "replaced"] {
             let name = ObjectName {

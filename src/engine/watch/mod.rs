@@ -191,9 +191,8 @@ impl Feed {
                 }
                 () = &mut interval => interval.set(sleep(self.interval)),
             }
-            // Other servers write without telling, and objects expire without a write. A store with a budget has no others.
-            let is_shared = inner.store.record_changes().is_some() && inner.store.write_budget().is_none();
-            if is_shared || inner.expiry_in(&self.name.bucket).is_on() {
+            // Other servers write without telling, and objects expire without a write.
+            if inner.is_shared() || inner.expiry_in(&self.name.bucket).is_on() {
                 return true;
             }
         }
@@ -208,10 +207,10 @@ mod tests {
     use crate::domain::content::Content;
     use crate::domain::dot::ActorId;
     use crate::domain::key::BucketName;
-    use crate::domain::props::{EXPIRE_AFTER_MS, Property, PropsChange};
+    use crate::domain::props::{Property, PropsChange};
     use crate::domain::replacement::Replacement;
     use crate::engine::{EngineOptions, ExpiryOptions};
-    use crate::store::memory::MemoryStore;
+    use crate::tests::SlowStore;
 
     #[tokio::test(start_paused = true)]
     async fn an_object_comes_back_at_whichever_step_of_a_look_it_has_expired() {
@@ -220,11 +219,11 @@ mod tests {
             let seconds = AtomicU64::new(1_000_000);
             let wall_clock = Arc::new(move || Duration::from_secs(seconds.fetch_add(1, Ordering::Relaxed)));
             let expiry = ExpiryOptions { sweeps: false, wall_clock, ..ExpiryOptions::default() };
-            let store = Arc::new(MemoryStore::new(ActorId(1)));
+            let store = Arc::new(SlowStore::new(ActorId(1)));
             let engine = Engine::start(store, EngineOptions { expiry, ..EngineOptions::default() }).await.unwrap();
             let name = ObjectName { bucket: BucketName::new(None, "b".into()), key: "k".into() };
             let set_age_max = async |seconds: u32| {
-                let properties = vec![Property::Other(EXPIRE_AFTER_MS.into(), (1000 * seconds).to_string())];
+                let properties = vec![Property::ExpireAfterMs((1000 * seconds).into())];
                 engine.buckets().set_props(name.bucket.clone(), PropsChange { properties }).await.unwrap();
             };
             let (siblings, (operation, updated, registers)) = (vec![Content::default()], Default::default());

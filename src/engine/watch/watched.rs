@@ -1,10 +1,11 @@
 //! The objects that are watched, and how writers and new watchers reach the feed of each.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering, fence};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use thiserror::Error;
 use tokio::sync::{Notify, oneshot, watch};
 
@@ -45,7 +46,7 @@ pub(in crate::engine) struct Mailbox {
 
 impl Mailbox {
     pub(in crate::engine) fn joining(&self) -> MutexGuard<'_, Vec<Join>> {
-        self.joining.lock().unwrap_or_else(PoisonError::into_inner)
+        self.joining.lock()
     }
 
     /// Whether the object was written since the last call. A read after this sees these writes.
@@ -66,20 +67,16 @@ impl Watched {
     }
 
     fn wake(&self, name: &ObjectName) {
-        if let Some(mailbox) = self.feeds.read().unwrap_or_else(PoisonError::into_inner).get(name)
+        if let Some(mailbox) = self.feeds.read().get(name)
             && !mailbox.is_written.swap(true, Ordering::AcqRel)
         {
             mailbox.wake.notify_one();
         }
     }
 
-    fn feeds(&self) -> RwLockWriteGuard<'_, HashMap<ObjectName, Arc<Mailbox>>> {
-        self.feeds.write().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Adds a watcher. If the object has no feed yet, the caller must start one on the result.
     pub(in crate::engine) fn join(&self, name: &ObjectName, join: Join) -> Option<Arc<Mailbox>> {
-        let mut feeds = self.feeds();
+        let mut feeds = self.feeds.write();
         if let Some(mailbox) = feeds.get(name) {
             let mut joining = mailbox.joining();
             // While a read takes long, watchers may come and give up.
@@ -104,7 +101,7 @@ impl Watched {
         mailbox: &Arc<Mailbox>,
         may_end: impl FnOnce() -> bool,
     ) -> bool {
-        let mut feeds = self.feeds();
+        let mut feeds = self.feeds.write();
         let ends = may_end();
         if ends && feeds.get(name).is_some_and(|known| Arc::ptr_eq(known, mailbox)) {
             feeds.remove(name);

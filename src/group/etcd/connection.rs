@@ -2,11 +2,11 @@
 
 use std::error::Error;
 use std::io;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -84,7 +84,7 @@ impl Connection {
 
     /// Logs in only when etcd asks for it. The error is one line.
     pub(super) async fn ask<T>(&self, call: Call<'_, T>) -> Result<T, String> {
-        let token = || self.token.lock().unwrap_or_else(PoisonError::into_inner);
+        let token = || self.token.lock();
         let transport = || InterceptedService::new(self.channel.clone(), token().clone());
         let mut answer = call(transport()).await;
         if let Some((user, password)) = self.login.as_ref().filter(|_| answer.as_ref().is_err_and(wants_login)) {

@@ -72,7 +72,7 @@ impl Etcd {
         self.range(&self.prefix, snapshot).await
     }
 
-    /// The same for another group.
+    /// Reads the keys of another group.
     pub(super) async fn read_group(&self, group: &str) -> Result<Snapshot, EtcdError> {
         self.range(&prefix_of(group), snapshot).await
     }
@@ -180,7 +180,7 @@ fn snapshot(prefix: &str, read: RangeResponse) -> Result<Snapshot, Status> {
     Ok(snapshot)
 }
 
-/// The view of a group with a part of the partitions. A member of 0.2.0 cannot read this, and so cannot lead and serve them all.
+/// The view of a group with a part of the partitions.
 #[derive(Serialize, Deserialize)]
 struct OfCluster<V> {
     of_cluster: V,

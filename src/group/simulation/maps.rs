@@ -7,7 +7,8 @@ use super::world::Sim;
 use crate::domain::atomix::{
     Change, ChangePage, KeyState, MapEntry, MapKey, MapName, Numbers, PageLimits, Partition, Partitions, Role,
 };
-use crate::group::link::{LinkError, Replica};
+use crate::group::LinkError;
+use crate::group::link::Replica;
 use crate::support::fault;
 
 /// Small, so that pages are often cut.
@@ -22,7 +23,7 @@ impl Maps<'_> {
         self.0.sleep_up_to(3).await;
         let standing = &self.0.node(self.1).standing;
         let is_current = (standing.term, standing.role) == (term, role) || fault::is_planted("skip-fencing");
-        is_current.then_some(()).ok_or_else(|| LinkError("refused".to_owned()))
+        is_current.then_some(()).ok_or_else(|| LinkError::Other("refused".to_owned()))
     }
 
     pub(super) fn write(&self, key: usize, numbers: Numbers, entry: MapEntry) {

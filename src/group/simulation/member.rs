@@ -146,7 +146,7 @@ async fn keep(sim: Rc<Sim>, index: usize, route: Route) {
             let mut primary = Link { sim: &sim, index, route: &route, heartbeat_at: sim.now() };
             let Err(error) = replicate(&Maps(&sim, index), &mut primary, &mut backup).await;
             drop(backup);
-            sim.step(index, |machine, _| machine.fail(&route, error.0));
+            sim.step(index, |machine, _| machine.fail(&route, error));
             sim.sleep_up_to(600).await;
         }
     };

@@ -9,7 +9,8 @@ use super::maps::Maps;
 use super::store::number;
 use super::world::Sim;
 use crate::domain::atomix::{Partition, Role};
-use crate::group::link::{self, Backup, LinkError, Listing, Round};
+use crate::group::LinkError;
+use crate::group::link::{self, Backup, Listing, Round};
 use crate::group::machine::Call;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -24,7 +25,7 @@ pub(super) struct Connection {
 }
 
 fn lost(reason: impl ToString) -> LinkError {
-    LinkError(reason.to_string())
+    LinkError::received(&reason.to_string())
 }
 
 impl Connection {

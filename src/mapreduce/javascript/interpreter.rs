@@ -27,17 +27,17 @@ pub(super) struct Batch {
 
 /// What came of a batch.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Outcome {
+pub(super) struct ScriptOutcome {
     /// The results of the calls before the first failure, in JSON.
     pub(super) results: Vec<String>,
     pub(super) failure: Option<String>,
 }
 
 /// Runs a batch. QuickJS asks `ends` now and then, but not inside most of its built-in functions.
-pub(super) fn run(batch: &Batch, ends: impl FnMut() -> bool + 'static) -> Outcome {
+pub(super) fn run(batch: &Batch, ends: impl FnMut() -> bool + 'static) -> ScriptOutcome {
     let mut results = Vec::new();
     let failure = evaluate(batch, ends, &mut results).err();
-    Outcome { results, failure }
+    ScriptOutcome { results, failure }
 }
 
 fn evaluate(batch: &Batch, ends: impl FnMut() -> bool + 'static, results: &mut Vec<String>) -> Result<(), String> {

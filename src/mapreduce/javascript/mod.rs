@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::Semaphore;
 
-use self::interpreter::{Batch, Outcome};
+use self::interpreter::{Batch, ScriptOutcome};
 use self::worker::Workers;
 use super::error::{Fault, JobError};
 use crate::support::erlang::{self, Term, json};
@@ -145,7 +145,7 @@ impl JavaScript {
                 Some(workers) => workers.run(&batch, limits.batch_timeout, is_abandoned),
                 None => run_on_this_thread(&batch, limits.batch_timeout, is_abandoned),
             };
-            let Outcome { results, failure } = outcome.ok_or(JobError::Timeout)?;
+            let ScriptOutcome { results, failure } = outcome.ok_or(JobError::Timeout)?;
             let lists = results.into_iter().map(|result| list(&result, limits.terms_max));
             let lists = lists.chain(failure.map(|failure| Err(fault(&failure)))).enumerate();
             Ok(lists.map(|(index, list)| list.map_err(|fault| Failed { index, fault })).collect())
@@ -157,7 +157,11 @@ impl JavaScript {
 }
 
 /// Runs a batch without a worker process. `None` if its time is over.
-fn run_on_this_thread(batch: &Batch, timeout: Duration, is_abandoned: impl Fn() -> bool + 'static) -> Option<Outcome> {
+fn run_on_this_thread(
+    batch: &Batch,
+    timeout: Duration,
+    is_abandoned: impl Fn() -> bool + 'static,
+) -> Option<ScriptOutcome> {
     let began = Instant::now();
     let outcome = interpreter::run(batch, move || is_abandoned() || began.elapsed() >= timeout);
     // A function may catch the interruption and throw another error.

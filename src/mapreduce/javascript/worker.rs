@@ -2,7 +2,7 @@
 //! function of QuickJS, and such a call can take hours.
 //!
 //! A worker is this program with a socket as its input and output. It sends an empty line when it is ready. Then it
-//! answers each line with a [`Batch`] by a line with an [`Outcome`], both in JSON.
+//! answers each line with a [`Batch`] by a line with an [`ScriptOutcome`], both in JSON.
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Write};
 use std::os::fd::OwnedFd;
@@ -10,12 +10,13 @@ use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitCode};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde::Serialize;
 
-use super::interpreter::{self, Batch, Outcome, STACK_BYTES_MAX};
+use super::interpreter::{self, Batch, STACK_BYTES_MAX, ScriptOutcome};
 
 /// The argument that makes the program a worker.
 const ARGUMENT: &str = "--javascript-worker";
@@ -61,30 +62,34 @@ impl Workers {
         IS_HOST.load(Ordering::Relaxed).then(|| Self(Arc::default()))
     }
 
-    fn idle(&self) -> MutexGuard<'_, Vec<Worker>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Runs a batch, and blocks meanwhile. `None` if its time is over, or nobody waits for it.
-    pub(super) fn run(&self, batch: &Batch, timeout: Duration, is_abandoned: impl Fn() -> bool) -> Option<Outcome> {
+    pub(super) fn run(
+        &self,
+        batch: &Batch,
+        timeout: Duration,
+        is_abandoned: impl Fn() -> bool,
+    ) -> Option<ScriptOutcome> {
         match self.try_run(batch, timeout, is_abandoned) {
             Ok(outcome) => Some(outcome),
             Err(error) if error.kind() == ErrorKind::TimedOut => None,
             Err(error) => {
                 tracing::warn!(%error, "a JavaScript worker failed");
-                Some(Outcome { results: Vec::new(), failure: Some(format!("the JavaScript worker failed: {error}")) })
+                Some(ScriptOutcome {
+                    results: Vec::new(),
+                    failure: Some(format!("the JavaScript worker failed: {error}")),
+                })
             }
         }
     }
 
-    fn try_run(&self, batch: &Batch, timeout: Duration, is_abandoned: impl Fn() -> bool) -> io::Result<Outcome> {
-        let idle = self.idle().pop();
+    fn try_run(&self, batch: &Batch, timeout: Duration, is_abandoned: impl Fn() -> bool) -> io::Result<ScriptOutcome> {
+        let idle = self.0.lock().pop();
         let alive = idle.and_then(|mut worker| matches!(worker.process.try_wait(), Ok(None)).then_some(worker));
         let mut worker = alive.map_or_else(|| Worker::start(&is_abandoned), Ok)?;
         worker.send(&line(batch)?, &is_abandoned)?;
         let began = Instant::now();
         let outcome = serde_json::from_slice(&worker.receive(|| is_abandoned() || began.elapsed() >= timeout)?)?;
-        self.idle().push(worker);
+        self.0.lock().push(worker);
         Ok(outcome)
     }
 }

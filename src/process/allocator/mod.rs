@@ -24,7 +24,6 @@ pub struct Allocator;
 
 /// The number of mimalloc's option `purge_delay`.
 const PURGE_DELAY: mimalloc::mi_option_t = 15;
-/// Its default.
 const PURGE_DELAY_DEFAULT_MS: c_long = 1000;
 /// Its value while the server runs.
 const PURGE_DELAY_SERVING_MS: c_long = 60_000;

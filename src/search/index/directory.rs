@@ -3,9 +3,10 @@
 
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tantivy::TantivyError;
 use tantivy::directory::error::{DeleteError, LockError, OpenReadError, OpenWriteError};
 use tantivy::directory::{
@@ -28,17 +29,17 @@ impl Writes {
 
     pub(super) fn resume(&self) {
         self.are_stopped.store(false, Ordering::Relaxed);
-        *self.failure.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.failure.lock() = None;
     }
 
     /// The cause of a failed commit or merge.
     pub(super) fn explain(&self, error: TantivyError) -> IndexError {
-        let failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
+        let failure = self.failure.lock();
         failure.as_ref().map_or_else(|| error.into(), |failure| copy(failure).into())
     }
 
     fn note(&self, error: &io::Error) {
-        *self.failure.lock().unwrap_or_else(PoisonError::into_inner) = Some(copy(error));
+        *self.failure.lock() = Some(copy(error));
     }
 
     fn run<T>(&self, write: impl FnOnce() -> io::Result<T>) -> io::Result<T> {

@@ -1,8 +1,9 @@
 //! Creates and opens an index, and keeps the view of its last commit.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tantivy::{IndexReader, ReloadPolicy, Searcher, SegmentReader};
 
 use super::columns::Columns;
@@ -143,17 +144,17 @@ impl Index {
     }
 
     pub(super) fn view(&self) -> Arc<View> {
-        Arc::clone(&self.view.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.view.lock())
     }
 
     /// Lets queries see the last commit or merge.
     pub(super) fn refresh(&self) -> Result<(), IndexError> {
-        let reader = self.reader.lock().unwrap_or_else(PoisonError::into_inner);
+        let reader = self.reader.lock();
         let before = self.view();
         before.stamps.check()?;
         reader.reload()?;
         let view = View::new(reader.searcher(), Stamps::take(&self.inner, &self.directory)?, &before.segments)?;
-        *self.view.lock().unwrap_or_else(PoisonError::into_inner) = view;
+        *self.view.lock() = view;
         Ok(())
     }
 }

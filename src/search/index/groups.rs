@@ -16,7 +16,7 @@ use crate::search::solr::answer::{Group, GroupedField, Hit};
 use crate::search::solr::grouping::{Format, Grouping};
 use crate::search::solr::query::Target;
 use crate::search::solr::sort::SortKey;
-use crate::search::solr::{Request, usage};
+use crate::search::solr::{SolrRequest, usage};
 
 /// The memory of a group until the response is written, besides its value and hits.
 const GROUP_BYTES: usize = 512;
@@ -24,7 +24,7 @@ const GROUP_BYTES: usize = 512;
 pub(super) struct Grouper<'a> {
     pub(super) matches: &'a Matches<'a>,
     pub(super) query: &'a Compiled,
-    pub(super) request: &'a Request,
+    pub(super) request: &'a SolrRequest,
     pub(super) grouping: &'a Grouping,
     pub(super) sort: &'a [SortKey],
     pub(super) sort_within: &'a [SortKey],

@@ -50,7 +50,7 @@ impl Meter {
         !self.is_late.load(Relaxed)
     }
 
-    /// The same for those who can fail.
+    /// Counts steps of work, for callers that can return an error.
     pub(super) fn work(&self, steps: usize) -> Result<(), IndexError> {
         if self.is_full.load(Relaxed) {
             return Err(self.too_large());

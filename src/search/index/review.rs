@@ -11,7 +11,7 @@ use super::markers::live_docs;
 use super::meter::Meter;
 use super::{layout, terms};
 use crate::search::solr::query::{Parser, SUGGESTED_NAME_BYTES_MAX, Target, Usage, Warning};
-use crate::search::solr::request::{Dialect, Request};
+use crate::search::solr::request::{Dialect, SolrRequest};
 use crate::search::solr::value::Scalar;
 use crate::support::sorting::DynSort;
 
@@ -24,7 +24,7 @@ const SAMPLE_TERM_BYTES: usize = 64;
 
 impl Index {
     /// Refuses probable mistakes in a request or returns warnings about them, depending on its dialect.
-    pub(super) fn review(&self, request: &Request, meter: &Meter) -> Result<Vec<Warning>, IndexError> {
+    pub(super) fn review(&self, request: &SolrRequest, meter: &Meter) -> Result<Vec<Warning>, IndexError> {
         if request.dialect == Dialect::Solr {
             return Ok(Vec::new());
         }

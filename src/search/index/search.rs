@@ -17,10 +17,10 @@ use crate::search::solr::answer::Hit;
 use crate::search::solr::grouping::Format;
 use crate::search::solr::query::Parser;
 use crate::search::solr::sort::{self, By};
-use crate::search::solr::{Answer, Request, cursor};
+use crate::search::solr::{Answer, SolrRequest, cursor};
 
 impl Index {
-    pub(crate) fn search(&self, request: &Request, limits: Limits) -> Result<Answer, IndexError> {
+    pub(crate) fn search(&self, request: &SolrRequest, limits: Limits) -> Result<Answer, IndexError> {
         let (view, meter, schema) = (&self.view(), &Meter::new(limits), self.schema());
         let warnings = self.review(request, meter)?;
         let mut parser = Parser::new(schema, request);
@@ -84,7 +84,7 @@ impl Index {
     }
 
     /// The names of all matches, in order. That of an object comes once for each matching sibling.
-    pub(crate) fn keys(&self, request: &Request, limits: Limits) -> Result<Keys, IndexError> {
+    pub(crate) fn keys(&self, request: &SolrRequest, limits: Limits) -> Result<Keys, IndexError> {
         let (view, meter) = (&self.view(), &Meter::new(limits));
         let query = Parser::new(self.schema(), request).filtered_query()?;
         let query = Compiled::new(query, false, request.received, view, meter)?;
@@ -113,7 +113,7 @@ impl Index {
 fn read_page(
     view: &View,
     ranked: Vec<Best<'_>>,
-    request: &Request,
+    request: &SolrRequest,
     meter: &Arc<Meter>,
 ) -> Result<(Vec<Hit>, Option<Match>), IndexError> {
     let (mut ranking, rows) = Ranking::of_page(ranked, &request.page())?;

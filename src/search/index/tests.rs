@@ -14,7 +14,7 @@ use super::*;
 use crate::domain::content::Content;
 use crate::domain::dot::{ActorId, Dot, Time};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::search::solr::{Documents, Request, Schema, default_schema, request};
+use crate::search::solr::{Documents, Schema, SolrRequest, default_schema, request};
 
 const AMPLE: Limits = Limits { memory_bytes: 1 << 26, time: Duration::MAX };
 
@@ -47,9 +47,9 @@ fn write(index: &Index, values: impl IntoIterator<Item = Value>) {
     index.writer().unwrap().commit(batch, "payload").unwrap();
 }
 
-fn asking(parameters: &str) -> Request {
+fn asking(parameters: &str) -> SolrRequest {
     let pairs = parameters.split('&').map(|pair| pair.split_once('=').unwrap());
-    Request::parse(&request::parameters(pairs).unwrap(), Duration::ZERO).unwrap()
+    SolrRequest::parse(&request::parameters(pairs).unwrap(), Duration::ZERO).unwrap()
 }
 
 type Condition = Box<dyn Fn(&Value) -> bool>;

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use super::error::Rejection;
+use super::error::BadDocument;
 use super::packed;
 use super::problem::add_reason;
 use super::schema::{Field, Kind, Schema};
@@ -16,7 +16,7 @@ const POSITION_MAX: usize = i32::MAX as usize;
 
 /// The memory that an index takes for a new term, besides its name and text.
 const TERM_MEMORY_BYTES: usize = 72;
-/// The same for a field.
+/// The memory that a field takes besides its content.
 const FIELD_MEMORY_BYTES: usize = 64;
 /// A stored value is in the document, in the block of the store, and in the buffer of its file.
 const STORED_COPIES: usize = 3;
@@ -64,9 +64,9 @@ struct Memory {
 }
 
 impl Memory {
-    fn take(&mut self, bytes: usize) -> Result<(), Rejection> {
+    fn take(&mut self, bytes: usize) -> Result<(), BadDocument> {
         self.bytes += bytes;
-        if self.bytes > self.bytes_max { Err(Rejection::too_large()) } else { Ok(()) }
+        if self.bytes > self.bytes_max { Err(BadDocument::too_large()) } else { Ok(()) }
     }
 }
 
@@ -102,13 +102,13 @@ impl Builder {
     }
 
     /// Adds a value to its field, and to those that copy it.
-    pub(super) fn add(&mut self, schema: &Schema, name: &[u8], value: &[u8]) -> Result<(), Rejection> {
+    pub(super) fn add(&mut self, schema: &Schema, name: &[u8], value: &[u8]) -> Result<(), BadDocument> {
         self.add_or_else(schema, name, value, |_, rejection| Err(rejection))
     }
 
     /// Like [`add`](Self::add), but records an omission for each field that cannot take the value. Fails only at the
     /// memory limit.
-    pub(super) fn add_or_skip(&mut self, schema: &Schema, name: &[u8], value: &[u8]) -> Result<(), Rejection> {
+    pub(super) fn add_or_skip(&mut self, schema: &Schema, name: &[u8], value: &[u8]) -> Result<(), BadDocument> {
         self.add_or_else(schema, name, value, |builder, rejection| {
             if rejection.is_too_large() {
                 return Err(rejection);
@@ -125,8 +125,8 @@ impl Builder {
         schema: &Schema,
         name: &[u8],
         value: &[u8],
-        on_error: impl Fn(&mut Self, Rejection) -> Result<(), Rejection>,
-    ) -> Result<(), Rejection> {
+        on_error: impl Fn(&mut Self, BadDocument) -> Result<(), BadDocument>,
+    ) -> Result<(), BadDocument> {
         let (name, value) = match as_text(name, value) {
             Ok(text) => text,
             Err(_) if is_ignored(schema, &String::from_utf8_lossy(name)) => return Ok(()),
@@ -143,14 +143,14 @@ impl Builder {
         self.add_to(schema, name, value).or_else(|rejection| on_error(self, rejection))
     }
 
-    fn add_to(&mut self, schema: &Schema, name: &str, value: &str) -> Result<(), Rejection> {
+    fn add_to(&mut self, schema: &Schema, name: &str, value: &str) -> Result<(), BadDocument> {
         check_name(name.as_bytes())?;
-        let field = schema.field(name).ok_or_else(|| Rejection::of_field(name, "the field is not in the schema"))?;
+        let field = schema.field(name).ok_or_else(|| BadDocument::of_field(name, "the field is not in the schema"))?;
         if !field.is_indexed && !field.is_stored && field.is_multi_valued {
             return Ok(());
         }
         if let Kind::Place { suffix } = &*field.kind {
-            let halves = place(value).ok_or_else(|| Rejection::of_field(name, "the value is not 'lat,lon'"))?;
+            let halves = place(value).ok_or_else(|| BadDocument::of_field(name, "the value is not 'lat,lon'"))?;
             if let (Some(suffix), true) = (suffix, field.is_indexed) {
                 self.add_to(schema, &format!("{name}_0{suffix}"), halves.0)?;
                 self.add_to(schema, &format!("{name}_1{suffix}"), halves.1)?;
@@ -160,13 +160,13 @@ impl Builder {
     }
 
     /// Adds the whole value, or nothing of it.
-    fn add_value(&mut self, name: &str, field: &Field, value: &str) -> Result<(), Rejection> {
+    fn add_value(&mut self, name: &str, field: &Field, value: &str) -> Result<(), BadDocument> {
         let rank = self.fields.len();
         let values = match self.fields.get_mut(name) {
             Some(values) if values.is_dropped => return Ok(()),
             Some(values) if field.is_multi_valued || !values.has_value => values,
             Some(_) => {
-                return Err(Rejection::of_field(
+                return Err(BadDocument::of_field(
                     name,
                     "the field has several values, but the schema does not declare it multiValued",
                 ));
@@ -187,7 +187,7 @@ impl Builder {
             values.memory_bytes += value_bytes;
             if field.is_indexed && field.scalar().misreads_as_false(value) {
                 let reason = "words such as 'yes' and 'on' are indexed as false: store true instead";
-                self.record_omission(Rejection::of_field(name, reason).0);
+                self.record_omission(BadDocument::of_field(name, reason).0);
             }
             return Ok(());
         };
@@ -210,16 +210,16 @@ impl Builder {
         };
         self.memory.bytes -= values.memory_bytes;
         *values = Values { is_dropped: true, ..Values::default() };
-        let reason = Rejection::of_field(name, "the field is too large for the search memory limit");
+        let reason = BadDocument::of_field(name, "the field is too large for the search memory limit");
         self.record_omission(reason.0);
         true
     }
 
-    pub(super) fn finish(mut self, schema: &Schema) -> Result<Document, Rejection> {
+    pub(super) fn finish(mut self, schema: &Schema) -> Result<Document, BadDocument> {
         for (name, default) in &schema.required {
             // A default must not replace a value that was skipped.
             if !self.fields.contains_key(name) && !self.skipped_required.contains(name) {
-                let default = default.as_ref().ok_or_else(|| Rejection::of_field(name, "it is required"))?;
+                let default = default.as_ref().ok_or_else(|| BadDocument::of_field(name, "it is required"))?;
                 self.add_to(schema, name, default)?;
             }
         }
@@ -247,9 +247,9 @@ impl Values {
         value: &str,
         now: Duration,
         memory: &mut Memory,
-    ) -> Result<(), Rejection> {
+    ) -> Result<(), BadDocument> {
         let scalar = field.scalar();
-        let invalid = || Rejection::of_field(name, scalar.mismatch_reason(value));
+        let invalid = || BadDocument::of_field(name, scalar.mismatch_reason(value));
         let value = &*field.canonical_value(value);
         let term = scalar.term(value, now).ok_or_else(invalid)?;
         if field.is_stored {
@@ -260,10 +260,10 @@ impl Values {
         let first_position = self.next_position;
         let mut index = |position: usize, term: &str| {
             if term.len() > TERM_BYTES_MAX {
-                return Err(Rejection::of_field(name, format_args!("a term is longer than {TERM_BYTES_MAX} bytes")));
+                return Err(BadDocument::of_field(name, format_args!("a term is longer than {TERM_BYTES_MAX} bytes")));
             }
             if first_position + position > POSITION_MAX {
-                return Err(Rejection::of_field(name, "the field has too many values"));
+                return Err(BadDocument::of_field(name, "the field has too many values"));
             }
             memory.take(TERM_MEMORY_BYTES + (name.len() + 2 * term.len()) * if self.is_sortable { 2 } else { 1 })?;
             packed::push(&mut self.terms, first_position + position, term);
@@ -272,7 +272,7 @@ impl Values {
         match &*field.kind {
             Kind::Scalar(_) | Kind::Uuid if field.is_indexed => index(0, &term)?,
             Kind::Text(text) if field.is_indexed => {
-                let positions = text.index.tokens(value, |reason| Rejection::of_field(name, reason), index)?;
+                let positions = text.index.tokens(value, |reason| BadDocument::of_field(name, reason), index)?;
                 self.next_position += positions + text.gap;
             }
             _ => {}
@@ -292,15 +292,15 @@ fn is_ignored(schema: &Schema, name: &str) -> bool {
         && schema.copies(name, "").next().is_none()
 }
 
-fn as_text<'a>(name: &'a [u8], value: &'a [u8]) -> Result<(&'a str, &'a str), Rejection> {
+fn as_text<'a>(name: &'a [u8], value: &'a [u8]) -> Result<(&'a str, &'a str), BadDocument> {
     check_name(name)?;
     let text = str::from_utf8(name).ok().zip(str::from_utf8(value).ok());
-    text.ok_or_else(|| Rejection::of_field(name, "the field's name or value is not UTF-8"))
+    text.ok_or_else(|| BadDocument::of_field(name, "the field's name or value is not UTF-8"))
 }
 
-fn check_name(name: &[u8]) -> Result<(), Rejection> {
+fn check_name(name: &[u8]) -> Result<(), BadDocument> {
     if name.len() > NAME_BYTES_MAX {
-        return Err(Rejection::of_field(name, format_args!("the field name is longer than {NAME_BYTES_MAX} bytes")));
+        return Err(BadDocument::of_field(name, format_args!("the field name is longer than {NAME_BYTES_MAX} bytes")));
     }
     Ok(())
 }

@@ -14,9 +14,9 @@ pub(crate) struct SchemaError(pub(super) String);
 /// An object does not fit the schema or the limits, and is not indexed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{0}")]
-pub(crate) struct Rejection(pub(super) String);
+pub(crate) struct BadDocument(pub(super) String);
 
-impl Rejection {
+impl BadDocument {
     pub(super) fn of_field(name: impl AsRef<[u8]>, reason: impl Display) -> Self {
         Self(format!("field '{}': {reason}", excerpt(name)))
     }

@@ -26,9 +26,9 @@ pub(crate) mod value;
 mod xml;
 
 pub(crate) use self::answer::Answer;
-pub(crate) use self::error::{QueryError, Rejection};
+pub(crate) use self::error::{BadDocument, QueryError};
 pub(crate) use self::extract::{DataTypeExtractor, Documents};
-pub(crate) use self::request::Request;
+pub(crate) use self::request::SolrRequest;
 pub(crate) use self::schema::{Schema, check_schema, default_schema};
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ pub(crate) enum Dialect {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Request {
+pub(crate) struct SolrRequest {
     pub(crate) dialect: Dialect,
     /// Whether the query must wait until the index contains all acknowledged writes.
     pub(crate) is_consistent: bool,
@@ -74,7 +74,7 @@ pub(crate) struct FieldList {
     pub(crate) has_score: bool,
 }
 
-impl Request {
+impl SolrRequest {
     /// `now` is the time since 1970.
     pub(crate) fn parse(parameters: &[(String, String)], now: Duration) -> Result<Self, QueryError> {
         let given = Parameters(parameters);

@@ -46,7 +46,7 @@ fn indexed(schema: &Schema, value: &str) -> String {
 }
 
 fn parsed(schema: &Schema, name: &str, value: &str) -> Result<Query, QueryError> {
-    let request = Request::parse(&request::parameters([(name, value)])?, Duration::ZERO)?;
+    let request = SolrRequest::parse(&request::parameters([(name, value)])?, Duration::ZERO)?;
     sort::parse(schema, &request.sort)?;
     Parser::new(schema, &request).filtered_query()
 }
@@ -123,7 +123,7 @@ fn values_are_flattened_marked_as_malformed_or_rejected() {
             "field '_yz_rk': the field has several values, but the schema does not declare it multiValued",
         ),
         (&format!("<a_s>{}</a_s>", "x".repeat(32_767)), "field 'a_s': a term is longer than 32766 bytes"),
-        (&format!("<a_t>{}</a_t>", "x ".repeat(20_000)), &Rejection::too_large().to_string()),
+        (&format!("<a_t>{}</a_t>", "x ".repeat(20_000)), &BadDocument::too_large().to_string()),
     ] {
         assert_eq!(indexed(&schema, value), expected);
     }

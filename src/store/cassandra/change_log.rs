@@ -4,16 +4,16 @@
 //! stay behind the *horizon*, the time before which all writes have ended.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::change_rows::{self as rows, BUCKET_SHARDS, ENTRY_SHARDS, minute_of, position_at, start_of, time_at};
 use super::database::{Mutation, Row, Slice};
 use super::expiry_queue::SharedQueue;
-use super::lease::Feature;
 use super::reads::Reader;
 use super::records::RecordKeeper;
 use super::requests::{Effort, Merged, READ_TIME, Requests, Stream};
@@ -23,8 +23,8 @@ use crate::domain::dot::Time;
 use crate::domain::expiry_rules::Rule;
 use crate::domain::feed::{BucketId, Event, Feeds, InFeeds, Position, bucket_id, take_bucket};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::store::StoreFuture;
 use crate::store::change_log::{ChangeLog, Entries};
+use crate::store::{SharedRecords, StoreFuture};
 use crate::support::join::try_join_all;
 use crate::support::receipt::StoreError;
 use crate::support::sorting::DynSort;
@@ -69,10 +69,6 @@ impl SharedLog {
         Self { expiry_queue: SharedQueue::new(reader.clone()), reader, records, state: Mutex::new(state) }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn requests(&self) -> &Requests {
         &self.reader.requests
     }
@@ -90,7 +86,7 @@ impl SharedLog {
 
     /// What a write needs besides its object. The write has its `time` already.
     pub(super) fn duties(&self, bucket: &BucketName, time: Time) -> Duties {
-        let State { feeds: Some(feeds), confirmed, .. } = &mut *self.state() else { return Duties::default() };
+        let State { feeds: Some(feeds), confirmed, .. } = &mut *self.state.lock() else { return Duties::default() };
         *confirmed = self.records.last_held(feeds.version).or(*confirmed);
         let is_stale = confirmed.is_none_or(|confirmed| confirmed.elapsed() > TRUSTED_FOR);
         Duties {
@@ -101,7 +97,7 @@ impl SharedLog {
     }
 
     pub(super) fn expiry_rule(&self, bucket: &BucketName) -> Option<Arc<Rule>> {
-        self.state().feeds.as_ref()?.expiry_rules.of(bucket).cloned()
+        self.state.lock().feeds.as_ref()?.expiry_rules.of(bucket).cloned()
     }
 
     /// Writes the entries of a write. `effort` must end within one write deadline after `time`.
@@ -126,14 +122,14 @@ impl SharedLog {
     async fn append_one(&self, name: &ObjectName, event: Event, time: Time, effort: Effort) -> Result<(), StoreError> {
         let id = bucket_id(&name.bucket);
         let mut mutations = vec![rows::put_entry(&id, &name.key, event, time)];
-        if !self.state().listed.contains(&(id, minute_of(time))) {
+        if !self.state.lock().listed.contains(&(id, minute_of(time))) {
             mutations.extend(rows::put_minute(&name.bucket, &id, time));
         }
         self.requests().write_all(&mutations, effort).await?;
         if self.requests().clock.wall() > effort.deadline {
             return Err(StoreError::Unanswered { wanted: 1, had: 0 });
         }
-        let listed = &mut self.state().listed;
+        let listed = &mut self.state.lock().listed;
         if listed.len() >= LISTED_MAX {
             listed.clear();
         }
@@ -180,7 +176,7 @@ impl SharedLog {
     async fn trim_bucket(&self, Row { key, columns: [listed, _] }: Row) -> Result<(), StoreError> {
         let named = listed.and_then(|mut listed| Some((take_bucket(&mut listed.value)?, listed.time)));
         let (bucket, last_listed) = named.ok_or(StoreError::Damaged { what: "the name of a change feed" })?;
-        let Some(feeds) = self.state().feeds.clone().filter(|_| self.records.are_known()) else { return Ok(()) };
+        let Some(feeds) = self.state.lock().feeds.clone().filter(|_| self.records.are_known()) else { return Ok(()) };
         let kept_us = (feeds.retention(&bucket) + self.reader.bounds.clock_skew_max).as_micros();
         let first_kept = minute_of(Time(u128::from(self.horizon()?.0).saturating_sub(kept_us) as u64));
         let (id, requests) = (bucket_id(&bucket), self.requests());
@@ -202,15 +198,11 @@ impl SharedLog {
 
 impl ChangeLog for SharedLog {
     fn set_feeds(&self, feeds: Arc<Feeds>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let now = Instant::now();
         state.began = feeds.all().map(|feed| (feed.epoch, *state.began.get(&feed.epoch).unwrap_or(&now))).collect();
         state.confirmed = self.records.last_held(feeds.version).or(state.confirmed);
         state.feeds = Some(feeds);
-    }
-
-    fn has_old_writers(&self) -> StoreFuture<'_, bool> {
-        Box::pin(async { self.reader.leases.has_old_holders(Feature::Feeds).await.map_err(|error| error.told(true)) })
     }
 
     fn delay(&self) -> Duration {
@@ -230,7 +222,7 @@ impl ChangeLog for SharedLog {
     }
 
     fn head(&self, bucket: &BucketName) -> StoreFuture<'_, Position> {
-        let State { feeds, began, .. } = &*self.state();
+        let State { feeds, began, .. } = &*self.state.lock();
         let began = feeds.as_ref().and_then(|feeds| began.get(&feeds.of(bucket)?.epoch).copied());
         // Until then, a server that has not heard of the feed may have a write without an entry under way.
         let complete = began.unwrap_or_else(Instant::now) + self.settling_time();

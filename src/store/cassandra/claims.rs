@@ -5,11 +5,12 @@
 //! while it can see that the object is claimed, so that the holder can release the claim.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use sha2::{Digest, Sha256};
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
@@ -109,20 +110,16 @@ impl Claims {
     }
 
     pub(super) fn prepare(&self, name: ObjectName, claim: Claim) -> Prepared<'_> {
-        self.prepared.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone(), claim);
+        self.prepared.lock().insert(name.clone(), claim);
         Prepared { claims: self, name }
     }
 
     pub(super) fn take_prepared(&self, name: &ObjectName) -> Option<Claim> {
-        self.prepared.lock().unwrap_or_else(PoisonError::into_inner).remove(name)
-    }
-
-    fn releasing(&self) -> MutexGuard<'_, HashMap<Bytes, CancellationToken>> {
-        self.releasing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.prepared.lock().remove(name)
     }
 
     fn recently_released(&self) -> MutexGuard<'_, VecDeque<Released>> {
-        let (mut released, now) = (self.released.lock().unwrap_or_else(PoisonError::into_inner), self.clock.passed());
+        let (mut released, now) = (self.released.lock(), self.clock.passed());
         while released.front().is_some_and(|oldest| oldest.at + BREAK <= now) {
             released.pop_front();
         }
@@ -139,7 +136,7 @@ impl Claims {
         let holder = self.holder.wrapping_add(self.made.fetch_add(1, Ordering::Relaxed).into());
         let (claimed, begun) = (id_of(name), self.clock.passed());
         let too_late = || StoreError::Unanswered { wanted: 1, had: 0 };
-        let release = self.releasing().get(&claimed).cloned();
+        let release = self.releasing.lock().get(&claimed).cloned();
         if let Some(release) = release {
             timeout(patience, release.cancelled()).await.map_err(|_| too_late())?;
         }
@@ -212,7 +209,7 @@ impl Drop for Claim {
         let Self { holder, lingers, turn_began, .. } = *self;
         let (claims, claimed) = (self.claims.clone(), self.claimed.clone());
         if turn_began.is_some() {
-            claims.releasing().entry(claimed.clone()).or_default();
+            claims.releasing.lock().entry(claimed.clone()).or_default();
         }
         task::spawn("the claim release task", async move {
             if !lingers.is_zero() {
@@ -222,7 +219,7 @@ impl Drop for Claim {
             let Some(turn_began) = turn_began else { return };
             let released = Released { claimed: claimed.clone(), turn_began, at: claims.clock.passed() };
             claims.recently_released().push_back(released);
-            if let Some(release) = claims.releasing().remove(&claimed) {
+            if let Some(release) = claims.releasing.lock().remove(&claimed) {
                 release.cancel();
             }
         });

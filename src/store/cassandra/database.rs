@@ -38,7 +38,6 @@ pub enum Table {
 pub enum Part {
     /// A signed number.
     Number(i64),
-    /// Bytes.
     Blob(Bytes),
 }
 
@@ -55,7 +54,6 @@ pub(crate) type RowKey = Vec<Part>;
 /// A partition of a table.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Partition {
-    /// The table.
     pub table: Table,
     /// The parts of its key.
     pub key: Vec<Part>,
@@ -107,7 +105,6 @@ pub struct Column {
 /// A row that has at least one value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
-    /// Its key.
     pub key: RowKey,
     /// Its columns, in the order of the table's definition.
     pub columns: [Option<Column>; 2],
@@ -120,9 +117,7 @@ pub struct Bookmark(pub Bytes);
 /// A request for rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Query {
-    /// The partition.
     pub partition: Partition,
-    /// The rows.
     pub rows: Slice,
     /// If this is not empty, only the rows whose next part is one of these are returned. There are at most a hundred,
     /// and the slice has no bounds.
@@ -136,7 +131,6 @@ pub struct Query {
 /// Rows in the order of their keys. A page may have fewer rows than requested, or none, even if it is not the last one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Page {
-    /// The rows.
     pub rows: Vec<Row>,
     /// The end of this page, or `None` if it is the last one.
     pub next: Option<Bookmark>,
@@ -147,7 +141,6 @@ pub struct Page {
 pub enum Change {
     /// Writes the given columns of a row.
     Put {
-        /// The row.
         row: RowKey,
         /// The values.
         columns: [Option<Bytes>; 2],
@@ -156,7 +149,6 @@ pub enum Change {
     },
     /// Deletes a column of a row.
     Clear {
-        /// The row.
         row: RowKey,
         /// The column's number.
         column: usize,
@@ -165,7 +157,6 @@ pub enum Change {
     },
     /// Deletes rows.
     Delete {
-        /// The rows.
         rows: Slice,
         /// The time of the deletion.
         time: Time,
@@ -195,27 +186,22 @@ impl Change {
 /// Changes of one partition, which are applied together. Applying them twice has the same effect as once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mutation {
-    /// The partition.
     pub partition: Partition,
-    /// The changes.
     pub changes: Vec<Change>,
 }
 
 /// The number of replicas that must answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Consistency {
-    /// One.
     One,
     /// More than half of the replicas in this datacenter.
     Quorum,
-    /// All.
     All,
 }
 
 /// The right to write as an actor. Only one server has it at a time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Slot {
-    /// The actor.
     pub actor: ActorId,
     /// The process that has the slot, if any.
     pub holder: Option<u128>,
@@ -271,10 +257,7 @@ pub enum DatabaseError {
     Overloaded,
     /// The connection was lost before the answer.
     #[error("no response: {reason}")]
-    Broken {
-        /// The reason.
-        reason: String,
-    },
+    Broken { reason: String },
     /// The database refuses the request. A repetition would not help.
     #[error("the database rejected the request: {reason}")]
     Refused {
@@ -364,7 +347,7 @@ pub trait Database: Send + Sync + 'static {
     /// Claims an identifier for a holder, for at most half a minute. Returns whether the holder has it now.
     fn claim<'a>(&'a self, claimed: &'a Bytes, holder: u128) -> Answer<'a, bool>;
 
-    /// The same for at most `lifetime`, which is rounded up to seconds.
+    /// Claims an object for at most `lifetime`, which is rounded up to seconds.
     fn claim_for<'a>(&'a self, claimed: &'a Bytes, holder: u128, _lifetime: Duration) -> Answer<'a, bool> {
         self.claim(claimed, holder)
     }

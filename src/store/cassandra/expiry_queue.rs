@@ -3,10 +3,11 @@
 //! Each shard has a partition for each minute, which is read once and then deleted. An entry is never due before its
 //! write began, and readers stay one write deadline behind the clock. So no entry appears behind a reader.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use quick_cache::sync::Cache;
 use tokio::time::Instant;
 
@@ -14,7 +15,7 @@ use super::change_rows::number_of;
 use super::clock::{earlier, later};
 use super::database::{Column, Mutation};
 use super::expiry_rows::{self as rows, Kind, QueueId, SHARDS};
-use super::lease::traces_of;
+use super::lease::gap_of;
 use super::reads::Reader;
 use super::requests::{Effort, READ_TIME, Requests, Stream};
 use crate::domain::cell::Cell;
@@ -51,8 +52,6 @@ struct State {
     positions_s: [u64; SHARDS],
     progress: Option<Column>,
     gaps: Vec<Gap>,
-    /// Until when a server that ignores deadlines has a lease.
-    old_server_until: Time,
 }
 
 #[derive(Default)]
@@ -73,10 +72,6 @@ impl SharedQueue {
             shards: Default::default(),
             relayed: Cache::new(REMOTE_OBJECTS_MAX),
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn requests(&self) -> &Requests {
@@ -154,15 +149,15 @@ impl SharedQueue {
     /// Announces this server and reads the shared state, unless that was done a moment ago.
     async fn refresh(&self) -> Result<(), StoreError> {
         let Reader { requests, leases, .. } = &*self.reader;
-        if self.state().refreshed_at.is_some_and(|at| at.elapsed() < REFRESH_INTERVAL) {
+        if self.state.lock().refreshed_at.is_some_and(|at| at.elapsed() < REFRESH_INTERVAL) {
             return Ok(());
         }
         let actor = leases.grant().ok_or(StoreError::NotGranted)?.actor;
         let now = requests.clock.wall();
         let mut announcement = rows::raise(self.id, Kind::Server, actor.0, now);
-        if self.state().rank.is_some_and(|(rank, _)| rank == 0) {
+        if self.state.lock().rank.is_some_and(|(rank, _)| rank == 0) {
             let slots = leases.slots_of_queue().await.map_err(|error| error.told(true))?;
-            announcement.changes.extend(slots.iter().flat_map(|slot| traces_of(&*requests.database, slot)));
+            announcement.changes.extend(slots.iter().filter_map(|slot| gap_of(&*requests.database, slot)));
         }
         requests.write(&announcement, self.read_effort()).await?;
         let found = requests.rows(rows::read_state(self.id), self.read_effort()).await?;
@@ -175,7 +170,7 @@ impl SharedQueue {
             return Ok(());
         }
 
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         let mut servers = Vec::new();
         state.gaps.clear();
         for (kind, number, column) in found.iter().filter_map(rows::decode_state) {
@@ -185,7 +180,6 @@ impl SharedQueue {
                 Kind::Progress if state.progress.as_ref().is_some_and(|own| own.time > column.time) => {}
                 Kind::Progress => state.progress = Some(column.clone()),
                 Kind::Gap => state.gaps.push(Gap { known: number, until_us: column.time.0 }),
-                Kind::OldServer => state.old_server_until = column.time,
             }
         }
         state.rank = servers.iter().position(|server| *server == actor.0).map(|rank| (rank, servers.len()));
@@ -195,7 +189,7 @@ impl SharedQueue {
 
     /// The stored position of a shard, if the shard belongs to this server.
     fn own_position(&self, number: usize) -> Option<u64> {
-        let State { rank, positions_s, .. } = *self.state();
+        let State { rank, positions_s, .. } = *self.state.lock();
         rank.filter(|(rank, count)| number % count == *rank).map(|_| positions_s[number])
     }
 
@@ -259,10 +253,10 @@ impl ExpiryQueue for SharedQueue {
     fn save_rebuild(&self, entries: Vec<QueueEntry>, progress: Bytes) -> StoreFuture<'_, ()> {
         Box::pin(async move {
             self.add(&entries).await?;
-            let after = self.state().progress.as_ref().map_or(Time(0), |last| Time(last.time.0 + 1));
+            let after = self.state.lock().progress.as_ref().map_or(Time(0), |last| Time(last.time.0 + 1));
             let column = Column { value: progress, time: self.requests().clock.wall().max(after) };
             self.requests().write(&rows::put_progress(self.id, column.clone()), self.read_effort()).await?;
-            self.state().progress = Some(column);
+            self.state.lock().progress = Some(column);
             Ok(())
         })
     }
@@ -270,13 +264,9 @@ impl ExpiryQueue for SharedQueue {
     fn rebuild_state(&self) -> StoreFuture<'_, Option<RebuildState>> {
         Box::pin(async {
             self.refresh().await?;
-            let State { rank, progress, gaps, .. } = &*self.state();
+            let State { rank, progress, gaps, .. } = &*self.state.lock();
             let state = || RebuildState { progress: progress.clone().map(|it| it.value), gaps: gaps.clone() };
             Ok(rank.is_some_and(|(rank, _)| rank == 0).then(state))
         })
-    }
-
-    fn has_old_server(&self) -> bool {
-        later(self.state().old_server_until, SILENCE_MAX) > self.requests().clock.wall()
     }
 }

@@ -47,8 +47,7 @@ pub(super) enum Kind {
     Progress = 2,
     /// A [gap](crate::store::expiry_queue::Gap), by the serial number that its writer knew.
     Gap = 3,
-    /// Until when a server that ignores deadlines has a lease.
-    OldServer = 4,
+    // Release 0.6.0 also wrote rows of kind 4, which are ignored.
 }
 
 fn put(number: u64, place: &[u8], Column { value, time }: Column) -> Change {
@@ -76,10 +75,10 @@ pub(super) fn read_state(id: QueueId) -> Stream {
     Stream::new(id.partition(&[]), section(EXPIRY), STATE_PAGE_ROWS)
 }
 
-/// Returns `None` for a row that a later release has added.
+/// Returns `None` for a row of another kind.
 pub(super) fn decode_state(row: &Row) -> Option<(Kind, u64, &Column)> {
     let [_, Part::Number(kind), Part::Blob(number)] = &row.key[..] else { return None };
-    let kinds = [Kind::Server, Kind::Position, Kind::Progress, Kind::Gap, Kind::OldServer];
+    let kinds = [Kind::Server, Kind::Position, Kind::Progress, Kind::Gap];
     let kind = kinds.into_iter().find(|known| *known as i64 == *kind)?;
     Some((kind, (&number[..]).try_get_u64().ok()?, row.columns[0].as_ref()?))
 }

@@ -4,19 +4,21 @@
 //! takes a slot, and raises its bound again and again. It never writes or acknowledges anything after the bound. So
 //! when another server takes the slot, all acknowledged writes of the previous one are complete.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::clock::{Clock, later, until};
 use super::clock_check::ClockCheck;
-use super::database::{Change, Consistency, Database, DatabaseError, Replicas, Slot};
+use super::database::{Change, Consistency, Database, DatabaseError, Slot};
 use super::expiry_rows::{self, Kind, QueueId, put_time};
 use super::precautions::{Precaution, Precautions};
 use super::requests::READ_TIME;
 use super::write_order::Flights;
 use crate::domain::dot::{ActorId, Dot, Time};
-use crate::store::{Clocks, Grant};
+use crate::store::Grant;
 use crate::support::receipt::StoreError;
 use crate::support::telemetry::measure::Measure;
 use crate::support::telemetry::metrics;
@@ -28,18 +30,9 @@ const LAST_PART: u32 = 15;
 /// The holder of a retired slot. The numbers of processes are random, so none has this one.
 pub(super) const RETIRED: u128 = 0;
 
-/// The first bytes of a holder, which show the features of its release. The other bytes are random.
+/// The first bytes of a holder. The previous release refuses feeds and deadlines beside a holder without them.
 const HOLDER_PREFIX: u128 = (u64::from_be_bytes(*b"feedtime") as u128) << 64;
 const RANDOM_BITS: u128 = u128::MAX >> 64;
-
-/// A feature that all servers must have. The number is how many bits of [`HOLDER_PREFIX`] such a server writes.
-#[derive(Clone, Copy)]
-pub(super) enum Feature {
-    /// Release 0.2.0 lacks this.
-    Feeds = 32,
-    /// Releases up to 0.4.0 lack this.
-    Deadlines = 64,
-}
 
 /// A server that journals its writes for other datacenters sets slot versions to multiples of this.
 pub(super) const JOURNALING_STEP: u64 = 1 << 20;
@@ -59,17 +52,10 @@ fn version_remainder(database: &dyn Database) -> u64 {
     if database.topology().is_some() { 0 } else { JOURNALING_STEP / 2 }
 }
 
-/// The state that the expiry queue must record if the last holder of a slot did not write to it.
-pub(super) fn traces_of(database: &dyn Database, slot: &Slot) -> Vec<Change> {
+/// The gap that the expiry queue must record if the last holder of a slot did not write to it.
+pub(super) fn gap_of(database: &dyn Database, slot: &Slot) -> Option<Change> {
     let is_foreign = slot.holder != Some(RETIRED) && slot.version % VERSION_STEP != version_remainder(database);
-    let gap = is_foreign.then(|| put_time(Kind::Gap, 0, slot.bound));
-    let old_server = lacks(slot, Feature::Deadlines).then(|| put_time(Kind::OldServer, 0, slot.bound));
-    gap.into_iter().chain(old_server).collect()
-}
-
-/// Whether a server without a feature has taken a slot, and has not released it.
-fn lacks(slot: &Slot, feature: Feature) -> bool {
-    slot.holder.is_some_and(|holder| holder != RETIRED && (holder ^ HOLDER_PREFIX).leading_zeros() < feature as u32)
+    is_foreign.then(|| put_time(Kind::Gap, 0, slot.bound))
 }
 
 /// The settings for leases.
@@ -128,7 +114,7 @@ impl Leases {
 
     fn lease(&self) -> MutexGuard<'_, Option<Lease>> {
         // Every change is a single assignment, so the value is never half changed.
-        self.lease.lock().unwrap_or_else(PoisonError::into_inner)
+        self.lease.lock()
     }
 
     /// The lease, if it is valid for that much longer by both clocks.
@@ -285,9 +271,8 @@ impl Leases {
             if before.as_ref().is_some_and(|slot| is_held(slot) || self.is_far_ahead(slot.bound)) {
                 continue;
             }
-            let traces: Vec<_> = before.iter().flat_map(|slot| traces_of(&*self.database, slot)).collect();
-            if !traces.is_empty() {
-                let mutation = expiry_rows::state_mutation(QueueId::of(&*self.database), traces);
+            if let Some(gap) = before.as_ref().and_then(|slot| gap_of(&*self.database, slot)) {
+                let mutation = expiry_rows::state_mutation(QueueId::of(&*self.database), vec![gap]);
                 self.database.write(&mutation, Consistency::Quorum, READ_TIME).await?;
             }
             let (actor, version, issued) = match &before {
@@ -331,9 +316,28 @@ impl Leases {
         Ok(bounds.fold(Time(self.previous_bound.load(Ordering::Acquire)), Time::max).min(self.clock.wall()))
     }
 
-    /// Whether a server without this feature has a lease in this datacenter.
-    pub(super) async fn has_old_holders(&self, feature: Feature) -> Result<bool, DatabaseError> {
-        Ok(self.local_slots().await?.iter().any(|slot| self.is_held_without(slot, feature)))
+    /// Refuses to start while a server of a release before 0.6.0 holds a lease in any datacenter.
+    pub(super) async fn check_releases(&self) -> Result<(), DatabaseError> {
+        let slots = match self.database.writing_datacenters() {
+            Some(topology) => {
+                let mut slots = topology.slots(topology.local(), None).await?;
+                for datacenter in topology.others() {
+                    slots.extend(topology.slots(&datacenter, None).await?);
+                }
+                slots
+            }
+            None => self.local_slots().await?,
+        };
+        let is_held = |slot: &&Slot| {
+            let has_ended = self.clock.wall() > later(slot.bound, self.options.clock_skew_max);
+            slot.holder.is_some_and(|holder| holder != RETIRED) && !has_ended && !self.is_far_ahead(slot.bound)
+        };
+        if slots.iter().filter(is_held).all(|slot| [0, JOURNALING_STEP / 2].contains(&(slot.version % VERSION_STEP))) {
+            return Ok(());
+        }
+        let reason = "a server of a release before 0.6.0 holds a lease (see `ombak cassandra slots`): upgrade all \
+                      servers to 0.6.0 first, or stop them and wait until their leases have ended";
+        Err(DatabaseError::Refused { reason: reason.to_owned() })
     }
 
     async fn local_slots(&self) -> Result<Vec<Slot>, DatabaseError> {
@@ -353,24 +357,6 @@ impl Leases {
             slots.extend(topology.slots(datacenter, None).await?);
         }
         Ok(slots)
-    }
-
-    /// The same for the other datacenters, if they accept writes.
-    pub(super) async fn has_old_remote_holders(&self, feature: Feature) -> Result<bool, DatabaseError> {
-        let Some(topology) = self.database.writing_datacenters() else { return Ok(false) };
-        for datacenter in topology.others() {
-            let slots = topology.slots(&datacenter, Some(Replicas::EachQuorum)).await?;
-            if slots.iter().any(|slot| self.is_held_without(slot, feature)) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
-    /// A stalled server may continue after its lease has ended. For deadlines, it counts until it has released its slot.
-    fn is_held_without(&self, slot: &Slot, feature: Feature) -> bool {
-        let has_ended = self.clock.wall() > later(slot.bound, self.options.clock_skew_max);
-        lacks(slot, feature) && (!has_ended || matches!(feature, Feature::Deadlines))
     }
 
     /// A new actor. It is made of the number of the process, which is random, and of the slot.
@@ -401,16 +387,5 @@ impl Leases {
     /// The time until the lease ends.
     pub(super) fn left(&self) -> Duration {
         self.lease().map(|lease| until(self.clock.wall(), lease.bound)).unwrap_or_default()
-    }
-}
-
-impl Clocks for Leases {
-    fn has_right_time(&self) -> bool {
-        self.has_right_time()
-    }
-
-    /// The next renewal [takes another slot](Self::keep) by itself.
-    fn replace_actor(&self, _: Time) -> Result<(), StoreError> {
-        Ok(())
     }
 }

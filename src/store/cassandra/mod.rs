@@ -81,6 +81,7 @@ mod write_copies;
 mod write_order;
 mod writes;
 
+use std::collections::{HashMap, HashSet};
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -97,7 +98,7 @@ use self::database::Database;
 use self::datacenters::{Datacenters, REQUIRED_READ_TIME};
 use self::entries::postings;
 use self::idempotency::key_table::{KeyTable, Reservation};
-use self::lease::{Feature, LeaseOptions, Leases};
+use self::lease::{LeaseOptions, Leases};
 use self::names::{NameOptions, Names};
 use self::pending::Marker;
 use self::progress::Progress;
@@ -114,15 +115,20 @@ use crate::domain::cell::{CellKey, Element, Path};
 use crate::domain::context::CausalContext;
 use crate::domain::delta::Delta;
 use crate::domain::dot::Time;
+use crate::domain::expiry::{Expiry, Lifetime};
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::selection::{LiveCells, Selection};
+use crate::store::change_log::ChangeLog;
+use crate::store::expiry_queue::ExpiryQueue;
+use crate::store::used_keys::UsedKeys;
 use crate::store::{
-    Abilities, Deadlines, Demand, Fence, Grant, Layout, ObjectState, OpenObject, Records, Resolve, Seen, Snapshot,
-    Store, StoreBase, StoreFuture,
+    Control, DatedPosting, Demand, Fence, Grant, Layout, Mode, ObjectState, Objects, OpenObject, OtherDatacenters,
+    RecordStore, Records, Recovery, Resolve, Seen, SharedRecords, SharedStore, Snapshot, Store, StoreFuture,
 };
+use crate::support::join::try_join_all;
 use crate::support::receipt::{Receipt, StoreError};
-use crate::support::telemetry::health::RESUMES_BY_ITSELF;
+use crate::support::telemetry::health::Outage;
 use crate::support::telemetry::measure::{DurableCounts, Measure};
 use crate::support::telemetry::task;
 use crate::support::telemetry::work::in_remote_store;
@@ -134,6 +140,8 @@ pub(crate) use self::settings::Behaviour;
 
 /// How often a server tries to get a lease when it starts.
 const STARTS_MAX: usize = 3;
+/// The number of objects whose lifetimes are read concurrently.
+const LIFETIMES_TOGETHER: usize = 32;
 
 /// The options of a store. All servers of a cluster need the same options, except the holder.
 #[derive(Clone, Copy, Debug)]
@@ -247,6 +255,7 @@ impl CassandraStore {
             Arc::new(Requests::new(database.clone(), clock.clone(), options.requests_max, write_deadline / 5));
         let leases = Leases::new(database.clone(), clock.clone(), lease);
         leases.check_clock().await.map_err(|error| error.told(true))?;
+        leases.check_releases().await.map_err(|error| error.told(true))?;
         let reader = Arc::new(Reader {
             progress,
             leases,
@@ -310,10 +319,8 @@ impl CassandraStore {
     }
 
     /// The same store behind a fence.
-    pub(crate) fn behind(self, fence: Option<Arc<Fence>>) -> Self {
-        if let Some(fence) = fence {
-            self.writer.fence.get_or_init(|| fence);
-        }
+    pub(crate) fn behind(self, fence: Arc<Fence>) -> Self {
+        self.writer.fence.get_or_init(|| fence);
         self
     }
 
@@ -328,9 +335,6 @@ impl CassandraStore {
     }
 
     /// Compares all objects with their names and index entries, and repairs the differences.
-    ///
-    /// # Errors
-    /// When the database does not answer.
     pub async fn check(&self) -> Result<Checked, StoreError> {
         self.writer.check().await
     }
@@ -345,6 +349,21 @@ impl CassandraStore {
             levels::up_to_majority(level, self.options.quorum_floor)
         };
         Ok(Effort { consistency, ..effort })
+    }
+
+    async fn lifetime(
+        &self,
+        name: &ObjectName,
+        expiry: &Expiry,
+        demand: Demand,
+    ) -> Result<Option<Lifetime>, StoreError> {
+        let receipt = &mut Receipt::default();
+        let seen = match expiry.register() {
+            Some(_) => self.read(name, &expiry.selections(), demand, receipt).await?,
+            // Unlike a read, an inspection leaves large values in the database.
+            None => self.inspect(name, demand, receipt).await?.values,
+        };
+        Ok(expiry.lifetime(&seen.cells))
     }
 
     /// How long a request waits for its write.
@@ -385,7 +404,7 @@ impl CassandraStore {
         })
     }
 
-    /// Does the work of [`Store::update`]. A write takes the reservation of its idempotency key, if there is one.
+    /// Does the work of [`Objects::update`]. A write takes the reservation of its idempotency key, if there is one.
     async fn read_and_write(
         &self,
         name: &ObjectName,
@@ -526,7 +545,44 @@ async fn check_clock(reader: Weak<Reader>, pause: Duration) {
     }
 }
 
-impl StoreBase for CassandraStore {
+impl Store for CassandraStore {
+    fn used_keys(&self) -> &dyn UsedKeys {
+        self
+    }
+
+    fn change_log(&self) -> &dyn ChangeLog {
+        &self.writer.changes
+    }
+
+    fn expiry_queue(&self) -> &dyn ExpiryQueue {
+        &self.writer.changes.expiry_queue
+    }
+}
+
+impl Control for CassandraStore {
+    fn mode(&self) -> Mode<'_> {
+        Mode::Shared(self)
+    }
+
+    fn fence(&self) -> &Fence {
+        self.writer.fence.get_or_init(Arc::default)
+    }
+
+    fn grant(&self, _: Time) -> Result<Grant, StoreError> {
+        self.reader.leases.grant().ok_or(StoreError::NotGranted)
+    }
+
+    /// The next renewal [takes another slot](Leases::keep) by itself.
+    fn replace_actor(&self, _: Time) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    fn has_right_time(&self) -> bool {
+        self.reader.leases.has_right_time()
+    }
+
+    fn hasten_sync(&self) {}
+
     fn identity(&self) -> u64 {
         self.identity
     }
@@ -539,16 +595,14 @@ impl StoreBase for CassandraStore {
         None
     }
 
-    fn problem(&self) -> Option<String> {
+    fn outage(&self) -> Option<Outage> {
+        if !self.has_right_time() {
+            let cause = "the server's clock differs too much from the cluster's clocks";
+            return Some(Outage::temporary(cause, "after they are corrected"));
+        }
         // A renewal is a write to the cluster, so an expired lease also reveals a cluster that hangs.
-        let cause = if !self.reader.leases.has_right_time() {
-            "the server's clock differs too much from the cluster's clocks; after they are corrected"
-        } else if self.reader.leases.left().is_zero() {
-            "the server's lease has expired and cannot be renewed; when the cluster responds"
-        } else {
-            return None;
-        };
-        Some(format!("{cause}, the server {RESUMES_BY_ITSELF}"))
+        let cause = "the server's lease has expired and cannot be renewed";
+        self.reader.leases.left().is_zero().then(|| Outage::temporary(cause, "when the cluster responds"))
     }
 
     fn durable_counts(&self) -> DurableCounts {
@@ -559,6 +613,12 @@ impl StoreBase for CassandraStore {
         self.reader.leases.measures().into_iter().chain(self.reader.requests.counters.measures()).collect()
     }
 
+    fn close(&self) {
+        self.is_closed.store(true, Ordering::Release);
+    }
+}
+
+impl RecordStore for CassandraStore {
     fn records(&self) -> StoreFuture<'_, Records> {
         Box::pin(self.records.read())
     }
@@ -576,76 +636,12 @@ impl StoreBase for CassandraStore {
         })
     }
 
-    fn abilities(&self) -> Abilities<'_> {
-        Abilities {
-            shared_records: Some(&*self.records),
-            recovery: Some(&self.heartbeat),
-            fence: self.writer.fence.get(),
-            ages: None,
-            deadlines: Some(self),
-            expiry_queue: Some(&self.writer.changes.expiry_queue),
-            clocks: Some(&self.reader.leases),
-            used_keys: Some(self),
-            transactions: None,
-            update_bytes_max: Some(writes::MUTATION_BYTES_MAX),
-            change_log: Some(&self.writer.changes),
-            disk: None,
-            bucket_sizes: None,
-            datacenters: self.reader.datacenters.is_some().then_some(self),
-            has_local_conditions: !self.options.claims,
-            has_datacenter_conflict: Some(self.database().has_datacenter_conflict()),
-        }
-    }
-
-    fn record_changes(&self) -> Option<watch::Receiver<u64>> {
-        Some(self.records.changes())
-    }
-
-    fn knows_records(&self) -> bool {
-        self.records.are_known()
-    }
-
-    fn close(&self) {
-        self.is_closed.store(true, Ordering::Release);
+    fn record_changes(&self) -> watch::Receiver<u64> {
+        self.records.changes()
     }
 }
 
-impl Deadlines for CassandraStore {
-    fn open_with<'a>(
-        &'a self,
-        name: &'a ObjectName,
-        register: &'a CellKey,
-        demand: Demand,
-        receipt: &'a mut Receipt,
-    ) -> StoreFuture<'a, OpenObject> {
-        Box::pin(async move {
-            let effort = self.effort(name, demand).await?;
-            let mut look = in_remote_store(self.reader.look(name, Some(&mut receipt.memory), effort)).await?;
-            in_remote_store(self.reader.add_to_values(name, &mut look, register, effort)).await?;
-            let (values, pages) = look.into_pages(self.reader.clone(), name, &Path::root(), None, time_to_read(demand));
-            Ok(OpenObject { values, pages })
-        })
-    }
-
-    fn has_old_servers(&self) -> StoreFuture<'_, bool> {
-        Box::pin(async {
-            let leases = &self.reader.leases;
-            let has_local = leases.has_old_holders(Feature::Deadlines).await.map_err(|error| error.told(true))?;
-            let remote = leases.has_old_remote_holders(Feature::Deadlines).await;
-            Ok(has_local || remote.map_err(|error| datacenters::unreachable(error.told(true)))?)
-        })
-    }
-}
-
-impl Store for CassandraStore {
-    fn grant(&self, _: Time) -> Result<Grant, StoreError> {
-        self.reader.leases.grant().ok_or(StoreError::NotGranted)
-    }
-
-    fn has_eager_tombstones(&self) -> bool {
-        false
-    }
-
+impl SharedStore for CassandraStore {
     fn settle_type<'a>(&'a self, bucket_type: &'a Bytes, replicas: u32) -> StoreFuture<'a, ()> {
         Box::pin(self.records.settle_type(bucket_type, replicas))
     }
@@ -656,6 +652,32 @@ impl Store for CassandraStore {
         }
     }
 
+    fn update_bytes_max(&self) -> usize {
+        writes::MUTATION_BYTES_MAX
+    }
+
+    fn has_global_conditions(&self) -> bool {
+        self.options.claims
+    }
+
+    fn has_datacenter_conflict(&self) -> bool {
+        self.database().has_datacenter_conflict()
+    }
+
+    fn shared_records(&self) -> &dyn SharedRecords {
+        &*self.records
+    }
+
+    fn recovery(&self) -> &dyn Recovery {
+        &self.heartbeat
+    }
+
+    fn datacenters(&self) -> Option<&dyn OtherDatacenters> {
+        self.reader.datacenters.is_some().then_some(self)
+    }
+}
+
+impl Objects for CassandraStore {
     fn read<'a>(
         &'a self,
         name: &'a ObjectName,
@@ -686,12 +708,16 @@ impl Store for CassandraStore {
         name: &'a ObjectName,
         path: Path,
         from: Option<CellKey>,
+        register: Option<&'a CellKey>,
         demand: Demand,
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, OpenObject> {
         Box::pin(async move {
             let effort = self.effort(name, demand).await?;
-            let look = in_remote_store(self.reader.look(name, Some(&mut receipt.memory), effort)).await?;
+            let mut look = in_remote_store(self.reader.look(name, Some(&mut receipt.memory), effort)).await?;
+            if let Some(register) = register {
+                in_remote_store(self.reader.add_to_values(name, &mut look, register, effort)).await?;
+            }
             let (values, pages) = look.into_pages(self.reader.clone(), name, &path, from, time_to_read(demand));
             Ok(OpenObject { values, pages })
         })
@@ -712,6 +738,28 @@ impl Store for CassandraStore {
             let look = in_remote_store(self.reader.look(name, None, self.effort(name, demand).await?)).await?;
             let values = Seen { cells: LiveCells::new(look.values), context: look.context };
             Ok(ObjectState { values, layout: Layout::Spread, floors: 0 })
+        })
+    }
+
+    fn lifetimes<'a>(
+        &'a self,
+        bucket: &BucketName,
+        keys: &mut dyn Iterator<Item = &[u8]>,
+        expiry: &'a Expiry,
+        demand: Demand,
+        _: &'a mut Receipt,
+    ) -> StoreFuture<'a, Vec<Option<Lifetime>>> {
+        let names: Vec<_> =
+            keys.map(|key| ObjectName { bucket: bucket.clone(), key: Bytes::copy_from_slice(key) }).collect();
+        Box::pin(async move {
+            let mut seen = HashSet::new();
+            let distinct = Vec::from_iter(names.iter().filter(|name| seen.insert(*name)));
+            let mut found = HashMap::new();
+            for together in distinct.chunks(LIFETIMES_TOGETHER) {
+                let lifetimes = try_join_all(together.iter().map(|name| self.lifetime(name, expiry, demand))).await?;
+                found.extend(together.iter().copied().zip(lifetimes));
+            }
+            Ok(names.iter().map(|name| found[name]).collect())
         })
     }
 
@@ -762,21 +810,14 @@ impl Store for CassandraStore {
         after: Option<&'a Posting>,
         limit: usize,
         _: &'a mut Receipt,
-    ) -> StoreFuture<'a, Vec<Posting>> {
-        let effort = Effort::LISTING;
-        match range {
-            IndexRange::Keys { .. } => {
-                Box::pin(in_remote_store(self.writer.names.postings(bucket, range, after, limit, effort)))
-            }
-            IndexRange::Terms { .. } => Box::pin(in_remote_store(postings(
-                &self.reader,
-                self.options.entry_shards,
-                bucket,
-                range,
-                after,
-                limit,
-                effort,
-            ))),
-        }
+    ) -> StoreFuture<'a, Vec<DatedPosting>> {
+        let (shards, effort) = (self.options.entry_shards, Effort::LISTING);
+        Box::pin(in_remote_store(async move {
+            let found = match range {
+                IndexRange::Keys { .. } => self.writer.names.postings(bucket, range, after, limit, effort).await?,
+                IndexRange::Terms { .. } => postings(&self.reader, shards, bucket, range, after, limit, effort).await?,
+            };
+            Ok(found.into_iter().map(|posting| (posting, None)).collect())
+        }))
     }
 }

@@ -4,10 +4,10 @@
 //! the server publishes in one row up to which ticket its writes are complete, and which are not.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
@@ -43,7 +43,7 @@ pub(super) struct Ticket<'a> {
 
 impl Drop for Ticket<'_> {
     fn drop(&mut self) {
-        self.progress.in_flight().remove(&self.dot.time);
+        self.progress.in_flight.lock().remove(&self.dot.time);
         // A full channel wakes the task as well.
         let _ = self.progress.ended.try_send(());
     }
@@ -56,12 +56,8 @@ impl Progress {
         (Self { in_flight: Mutex::default(), ended }, woken)
     }
 
-    fn in_flight(&self) -> MutexGuard<'_, BTreeSet<Time>> {
-        self.in_flight.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn begin(&self, leases: &Leases) -> Result<Ticket<'_>, StoreError> {
-        let mut in_flight = self.in_flight();
+        let mut in_flight = self.in_flight.lock();
         let dot = leases.draw()?;
         in_flight.insert(dot.time);
         Ok(Ticket { progress: self, dot })
@@ -69,7 +65,7 @@ impl Progress {
 
     /// The value has the last ticket that it is about, and then those in flight.
     fn publication(&self, leases: &Leases) -> Result<Mutation, StoreError> {
-        let in_flight = self.in_flight();
+        let in_flight = self.in_flight.lock();
         let dot = leases.draw()?;
         let mut value = BytesMut::new();
         value.put_u64(in_flight.iter().nth(NAMED_MAX).map_or(dot.time, |unnamed| unnamed.previous()).0);
@@ -91,7 +87,7 @@ impl Progress {
 
     /// Whether the write of one of this server's tickets is complete.
     pub(super) fn has_ended(&self, ticket: Time) -> bool {
-        !self.in_flight().contains(&ticket)
+        !self.in_flight.lock().contains(&ticket)
     }
 }
 

@@ -39,7 +39,7 @@ pub(super) struct Bounds {
 pub(super) struct Beginning {
     /// The time of this server's clock.
     pub(super) start: Time,
-    /// The actor of this server, and the time up to which the outcome of its writes of the object is known.
+    /// This server's actor, and the time up to which the server knows the outcome of its own writes to the object.
     pub(super) own: Option<Dot>,
     /// The writes that are known to be complete.
     pub(super) known: CausalContext,
@@ -101,7 +101,7 @@ impl Shown {
         Ok(shown)
     }
 
-    /// The same without the counts of rows.
+    /// Drops the counts of rows.
     pub(super) fn without_counts(self) -> Self {
         Self { counts: BTreeMap::new(), ..self }
     }
@@ -164,7 +164,7 @@ impl Shown {
         Judged { is_fresh, is_complete }
     }
 
-    /// The writes that a reader can wait for. Servers of 0.2.0 give no tickets.
+    /// The writes that a reader can wait for.
     pub(super) fn incomplete(&self, judged: &Judged, bounds: Bounds) -> Vec<Incomplete> {
         let incomplete = self.last.iter().filter(|(actor, _)| !judged.is_complete[actor]);
         let of = |(&actor, last): (&ActorId, &Last)| {

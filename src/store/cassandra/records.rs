@@ -7,11 +7,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures_util::future::{BoxFuture, join};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -112,12 +113,7 @@ impl RecordKeeper {
 
     fn known(&self) -> MutexGuard<'_, Known> {
         // No change can panic halfway.
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Whether this server had the database's version of the records a short time ago.
-    pub(super) fn are_known(&self) -> bool {
-        self.known().held.elapsed() < KNOWN_FOR
+        self.known.lock()
     }
 
     /// The last time at which the database had a version, unless this server has read a later one.
@@ -308,6 +304,10 @@ impl RecordKeeper {
 }
 
 impl SharedRecords for RecordKeeper {
+    fn are_known(&self) -> bool {
+        self.known().held.elapsed() < KNOWN_FOR
+    }
+
     fn refresh(&self) -> StoreFuture<'_, ()> {
         // The version alone is read from one datacenter, which may lag.
         Box::pin(async { self.reload().await.map(drop) })

@@ -22,7 +22,7 @@ use crate::support::telemetry::work;
 
 /// The greatest number of attempts for a request.
 const ATTEMPTS_MAX: usize = 3;
-/// The same for a page that times out. It ends a read without a deadline.
+/// The attempts for a page that times out. This limit ends a read without a deadline.
 const SLOW_ATTEMPTS_MAX: usize = 12;
 /// The timeout of one attempt to read a page. By default, Cassandra gives up after five seconds.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(6);

@@ -454,7 +454,6 @@ fn whole_key(key: CellKey, value: &mut Bytes) -> Option<CellKey> {
 
 /// The state of the object before a write.
 pub(super) struct Surroundings<'a> {
-    /// Its siblings.
     pub(super) siblings: &'a [StoredSibling],
     /// Whether reads and writes have quorums. Then an acknowledged value that is not among them is gone for good.
     pub(super) has_all_siblings: bool,
@@ -517,7 +516,7 @@ pub(super) fn object_changes(delta: &Delta, around: &Surroundings<'_>) -> Object
             }
         }
     }
-    // If the request itself writes chunks, an earlier failed write may have left some too.
+    // If the request itself writes chunks, an earlier failed write by this actor may have left chunks too.
     let puts_chunks = |cell: &Cell| matches!(&cell.payload, Payload::Content(content) if is_chunked(content));
     let chunked = around.siblings.iter().filter(|sibling| sibling.is_chunked()).map(|sibling| sibling.dot.actor);
     let chunk_writers: BTreeSet<ActorId> =

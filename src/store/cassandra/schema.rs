@@ -24,7 +24,6 @@ pub(crate) const SCHEMA_VERSION: u32 = 1;
 /// A keyspace with the tables, and the settings that its servers share.
 #[derive(Clone, Debug)]
 pub struct Schema<'a> {
-    /// The keyspace.
     pub keyspace: &'a str,
     /// The number of replicas in each datacenter, such as `'dc1': 3`.
     pub replication: &'a str,

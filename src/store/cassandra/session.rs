@@ -2,11 +2,12 @@
 
 use std::collections::hash_map::Entry;
 use std::pin::pin;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use ahash::{HashMap, HashMapExt};
 use bytes::{Buf, Bytes};
+use parking_lot::{RwLock, RwLockWriteGuard};
 use scylla::client::session::Session;
 use scylla::cluster::metadata::Strategy;
 use scylla::deserialize::row::{ColumnIterator, RawColumn};
@@ -163,22 +164,18 @@ impl CassandraSession {
         Ok(value.map(|(value,)| value))
     }
 
-    fn known(&self) -> RwLockReadGuard<'_, Known> {
-        self.known.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn known_mut(&self) -> RwLockWriteGuard<'_, Known> {
         // Every change is a single step, so the value is never half changed.
-        self.known.write().unwrap_or_else(PoisonError::into_inner)
+        self.known.write()
     }
 
     pub(super) fn main_keyspace(&self) -> String {
-        self.known().keyspaces[MAIN].clone()
+        self.known.read().keyspaces[MAIN].clone()
     }
 
     pub(super) async fn keyspace_name(&self, partition: &Partition) -> Result<String, DatabaseError> {
         let keyspace = self.keyspace(partition).await?;
-        Ok(self.known().keyspaces[keyspace].clone())
+        Ok(self.known.read().keyspaces[keyspace].clone())
     }
 
     /// The keyspace of a partition. It depends on the bucket type.
@@ -187,7 +184,7 @@ impl CassandraSession {
             Some(Part::Blob(bucket_type)) if bucket_type != DEFAULT_TYPE => bucket_type,
             _ => return Ok(MAIN),
         };
-        if let Some(&keyspace) = self.known().of_types.get(bucket_type) {
+        if let Some(&keyspace) = self.known.read().of_types.get(bucket_type) {
             return Ok(keyspace);
         }
         // Without a setting, the type is not in use yet. The future is large, and few requests need it.
@@ -199,7 +196,7 @@ impl CassandraSession {
     /// timeout. So a task does that, and meanwhile requests send the text.
     fn statement(&self, keyspace: usize, statement: Statement) -> Sent {
         let key = (keyspace, statement);
-        if let Some(Some(prepared)) = self.known().prepared.get(&key) {
+        if let Some(Some(prepared)) = self.known.read().prepared.get(&key) {
             return Sent::Prepared(prepared.clone());
         }
         let mut known = self.known_mut();
@@ -209,7 +206,7 @@ impl CassandraSession {
             let (session, known, text) = (self.session.clone(), self.known.clone(), text.clone());
             task::spawn("statement preparation", async move {
                 let prepared = session.prepare(text).await;
-                let mut known = known.write().unwrap_or_else(PoisonError::into_inner);
+                let mut known = known.write();
                 match prepared {
                     Ok(prepared) => known.prepared.insert(key, Some(prepared)),
                     // The next request tries again, and reports the error for its own text.
@@ -460,7 +457,8 @@ impl Database for CassandraSession {
         Box::pin(async move {
             let keyspace = self.keyspace(partition).await?;
             let state = self.session.get_cluster_state();
-            let strategy = state.get_keyspace(&self.known().keyspaces[keyspace]).map(|keyspace| &keyspace.strategy);
+            let strategy =
+                state.get_keyspace(&self.known.read().keyspaces[keyspace]).map(|keyspace| &keyspace.strategy);
             let Some(Strategy::NetworkTopologyStrategy { datacenter_repfactors }) = strategy else { return Ok(None) };
             Ok(datacenter_repfactors.get(&self.datacenter).and_then(|&replicas| replicas.try_into().ok()))
         })

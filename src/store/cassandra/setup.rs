@@ -37,10 +37,7 @@ pub enum SetupError {
     },
     /// The keyspace is missing or has no tables, or they are incomplete.
     #[error("the keyspace {keyspace} has no Ombak tables: run `ombak cassandra schema --apply`")]
-    NoTables {
-        /// The keyspace.
-        keyspace: String,
-    },
+    NoTables { keyspace: String },
     /// The keyspace has options with which data would be lost.
     #[error("the keyspace {keyspace} cannot be used: {fault}")]
     Keyspace {
@@ -52,7 +49,6 @@ pub enum SetupError {
     /// A table has options with which data would be lost.
     #[error("the table {keyspace}.{table} cannot be used: {fault}")]
     Table {
-        /// The keyspace.
         keyspace: String,
         /// Its name.
         table: &'static str,

@@ -15,7 +15,6 @@ pub(crate) const PLACE_FOLLOWS: &str = " on ";
 /// A slot as people see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SlotState {
-    /// Its datacenter.
     pub datacenter: String,
     /// Its number there.
     pub number: u32,
@@ -51,9 +50,6 @@ impl Usage {
 }
 
 /// All slots of the cluster, in their order.
-///
-/// # Errors
-/// When the cluster does not answer.
 pub(crate) async fn slots(options: &ClusterOptions) -> Result<Vec<SlotState>, SetupError> {
     Ok(list(options).await?.0)
 }
@@ -99,9 +95,6 @@ fn short_name<'a>(server: &'a str, all: &[String]) -> &'a str {
 
 /// Retires a slot of this datacenter, so that no server takes it again. If a server has it, that server takes another one
 /// within some seconds. Returns `false` if there is no such slot, or a server has just changed it.
-///
-/// # Errors
-/// When the cluster does not answer.
 pub(crate) async fn retire(options: &ClusterOptions, number: u32) -> Result<bool, SetupError> {
     let session = setup::open(options).await?;
     let Some(slot) = session.slot(number).await? else { return Ok(false) };

@@ -124,15 +124,7 @@ impl AllObjects {
 }
 
 impl Snapshot for AllObjects {
-    fn next(&mut self) -> StoreFuture<'_, Option<(ObjectName, OpenObject)>> {
-        Box::pin(async { self.next_within(&mut Allowance::default()).await })
-    }
-
-    fn next_within<'a>(&'a mut self, memory: &'a mut Allowance) -> StoreFuture<'a, Option<(ObjectName, OpenObject)>> {
-        self.next_with_deadline(memory, &|_| None)
-    }
-
-    fn next_with_deadline<'a>(
+    fn next<'a>(
         &'a mut self,
         memory: &'a mut Allowance,
         register_of: RegisterOf<'a>,

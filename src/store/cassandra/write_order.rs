@@ -5,9 +5,10 @@
 //! object: each was acknowledged, or never will be.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use ahash::RandomState;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::OwnedMutexGuard;
 
 use crate::domain::dot::Time;
@@ -52,7 +53,7 @@ impl Flights {
     }
 
     fn list(&self, object: u64) -> MutexGuard<'_, Turns> {
-        self.lists[object as usize % self.lists.len()].lock().unwrap_or_else(PoisonError::into_inner)
+        self.lists[object as usize % self.lists.len()].lock()
     }
 
     fn turn(&self, name: &ObjectName) -> Arc<Turn> {

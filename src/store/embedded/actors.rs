@@ -3,8 +3,6 @@
 //! An actor's times only increase. If the clock was far ahead, the store therefore continues as a
 //! [successor](ActorId::successor) of the directory's actor. A record counts these generations.
 
-use std::sync::PoisonError;
-
 use bytes::Bytes;
 
 use super::log_entry::LogEntry;
@@ -12,14 +10,11 @@ use super::store::{EmbeddedStore, GRANTED_US};
 use super::tree::view::View;
 use super::{row_key, row_value};
 use crate::domain::dot::{ActorId, Dot, Time};
+use crate::store::Grant;
 use crate::store::records::ACTOR_GENERATION;
-use crate::store::{Clocks, Grant};
 use crate::support::receipt::StoreError;
 
 /// The actor that a directory with this identity currently writes as.
-///
-/// # Errors
-/// When the record cannot be read.
 pub(super) fn current(view: &dyn View, identity: ActorId) -> Result<ActorId, StoreError> {
     Ok(identity.successor(generation(view)?))
 }
@@ -30,7 +25,7 @@ fn generation(view: &dyn View) -> Result<u64, StoreError> {
 
 impl EmbeddedStore {
     pub(super) fn extend_grant(&self, needed: Time) -> Result<Grant, StoreError> {
-        let mut grant = self.grant.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut grant = self.grant.lock();
         if needed.0 > grant.until.0.saturating_sub(GRANTED_US / 2) {
             let bound = Time(needed.0.saturating_add(GRANTED_US));
             // The log gets this entry before any write with the new times, so nobody has to wait for it. But a power
@@ -45,15 +40,9 @@ impl EmbeddedStore {
         }
         Ok(*grant)
     }
-}
 
-impl Clocks for EmbeddedStore {
-    fn has_right_time(&self) -> bool {
-        true
-    }
-
-    fn replace_actor(&self, now: Time) -> Result<(), StoreError> {
-        let mut grant = self.grant.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(super) fn continue_as_successor(&self, now: Time) -> Result<(), StoreError> {
+        let mut grant = self.grant.lock();
         let generation = generation(&self.commits.tree.view())? + 1;
         let value = Bytes::copy_from_slice(&generation.to_be_bytes());
         // The bound may decrease only once the old actor can no longer return.

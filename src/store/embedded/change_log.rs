@@ -30,12 +30,8 @@ impl ChangeLog for EmbeddedStore {
         let has_feeds = feeds.all().next().is_some();
         let mut queue = self.commits.queue();
         self.commits.rules.set(&feeds.expiry_rules);
-        queue.feeds = has_feeds.then_some(feeds);
-        queue.feed_head = queue.position;
-    }
-
-    fn has_old_writers(&self) -> StoreFuture<'_, bool> {
-        Box::pin(async { Ok(false) })
+        queue.feeds.current = has_feeds.then_some(feeds);
+        queue.feeds.head = queue.position;
     }
 
     fn delay(&self) -> Duration {
@@ -95,14 +91,14 @@ impl ChangeLog for EmbeddedStore {
 
 impl EmbeddedStore {
     fn feed_head(&self) -> u64 {
-        self.commits.queue().feed_head.0
+        self.commits.queue().feeds.head.0
     }
 
     /// Returns the feeds, and the position up to which chunks take no more entries.
     fn close_chunks(&self) -> (Arc<Feeds>, u64) {
         let mut queue = self.commits.queue();
-        queue.chunks = OpenChunks::default();
-        (queue.feeds.clone().unwrap_or_default(), queue.position.0)
+        queue.feeds.chunks = OpenChunks::default();
+        (queue.feeds.current.clone().unwrap_or_default(), queue.position.0)
     }
 }
 

@@ -203,7 +203,7 @@ impl Cleanup {
         let (key, value) = self.sweep_of(self.ids.from);
         queue.sweeps.add((key.clone(), value.clone()));
         rows.extend([(key, Some(value)), (self.name.row.clone(), Some(header.encode(&self.name)))]);
-        queue.swept_at = commits.write_unlogged(&queue, rows);
+        queue.flusher.swept_at = commits.write_unlogged(&queue, rows);
         queue.copy = None;
         Ok(StepOutcome::Finished)
     }

@@ -1,10 +1,12 @@
 //! The committer is the thread that writes the log. It appends all waiting entries as one frame, and one sync makes
 //! them durable.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{io, mem};
+
+use parking_lot::MutexGuard;
 
 use super::backlog::Backlog;
 use super::commit::{Commits, Queue};
@@ -64,7 +66,7 @@ impl<'a> Committer<'a> {
     /// Runs until the store closes or a write fails, and returns the log.
     pub(super) fn run(mut self) -> Log {
         let mut frame = FrameBuilder::new(self.commits.frame_limits);
-        let timer = &self.commits.sync_timer;
+        let timer = &self.commits.log.sync_timer;
         let _watching = timer.watch().inspect_err(|error| tracing::warn!(%error, "slow disk syncs will not be logged"));
         loop {
             let task = self.next_task(&mut frame);
@@ -112,18 +114,18 @@ impl<'a> Committer<'a> {
     fn with_room<T>(&mut self, mut write: impl FnMut(&mut Log) -> io::Result<T>) -> Result<T, StoreError> {
         let commits = self.commits;
         commits.with_room(Work::Log, || {
-            commits.sync_timer.start(Instant::now());
+            commits.log.sync_timer.start(Instant::now());
             // Writes that were answered must not wait for room before they are synced.
             if self.unsynced_since.is_some() {
                 self.sync(Instant::now())?;
             }
             let written = self.log.release(commits.flushed.reached()).and_then(|()| write(&mut self.log));
             // The wait for free space is not a stalled sync.
-            written.inspect_err(|_| commits.sync_timer.stop()).map_err(log_error)
+            written.inspect_err(|_| commits.log.sync_timer.stop()).map_err(log_error)
         })
     }
 
-    /// Does the same, but takes no lock unless the disk is full.
+    /// Writes to the log, and takes no lock unless the disk is full.
     fn write<T>(&mut self, mut write: impl FnMut(&mut Log) -> io::Result<T>) -> Result<T, StoreError> {
         match write(&mut self.log).map_err(log_error) {
             Err(error) if error.is_disk_full() => self.with_room(write),
@@ -149,8 +151,8 @@ impl<'a> Committer<'a> {
         {
             self.commits.note_shortage(Work::Log, &log_error(error));
         }
-        self.commits.logged_entries.fetch_add(frame.count().into(), Ordering::Relaxed);
-        self.commits.logged_bytes.fetch_add(taken_bytes, Ordering::Relaxed);
+        self.commits.log.logged_entries.fetch_add(frame.count().into(), Ordering::Relaxed);
+        self.commits.log.logged_bytes.fetch_add(taken_bytes, Ordering::Relaxed);
         self.commits.watermarks.durable.reach(self.appended);
         frame.clear(KEPT_BUFFER_BYTES_MAX);
         Ok(())
@@ -159,11 +161,11 @@ impl<'a> Committer<'a> {
     /// Syncs the log, and tells the waiting writers. `began` is the start of the measured duration.
     fn sync(&mut self, began: Instant) -> Result<(), StoreError> {
         self.log.sync().map_err(log_error)?;
-        self.commits.sync_times.add_time(0, began.elapsed());
-        self.commits.sync_writes.add(0, self.appended.0 - self.synced.0);
+        self.commits.log.sync_times.add_time(0, began.elapsed());
+        self.commits.log.sync_writes.add(0, self.appended.0 - self.synced.0);
         self.unsynced_since = None;
         self.synced = self.appended;
-        self.commits.syncs.fetch_add(1, Ordering::Relaxed);
+        self.commits.log.syncs.fetch_add(1, Ordering::Relaxed);
         if let Some(synced) = &self.commits.watermarks.synced {
             synced.reach(self.synced);
         }
@@ -173,8 +175,8 @@ impl<'a> Committer<'a> {
     /// Notes in the log that its last frame is on disk. Nobody waits for this.
     fn seal(&mut self) -> Result<(), StoreError> {
         let taken_bytes = self.write(Log::seal)?;
-        self.commits.syncs.fetch_add(1, Ordering::Relaxed);
-        self.commits.logged_bytes.fetch_add(taken_bytes, Ordering::Relaxed);
+        self.commits.log.syncs.fetch_add(1, Ordering::Relaxed);
+        self.commits.log.logged_bytes.fetch_add(taken_bytes, Ordering::Relaxed);
         Ok(())
     }
 
@@ -192,7 +194,8 @@ impl<'a> Committer<'a> {
                 (Durability::Relaxed(interval), Some(since)) => Some(interval.saturating_sub(since.elapsed())),
                 _ => None,
             };
-            let is_sync_wanted = self.synced < queue.sync_wanted && queue.sync_wanted <= self.appended;
+            let is_sync_wanted =
+                self.synced < queue.committer.sync_wanted && queue.committer.sync_wanted <= self.appended;
             if sync_in.is_some_and(|sync_in| sync_in.is_zero() || queue.is_closing || is_sync_wanted) {
                 return Task::Sync;
             }
@@ -216,15 +219,10 @@ impl<'a> Committer<'a> {
             if sync_in.is_none() && seal_at.is_some_and(|seal_at| seal_at <= now) {
                 return Task::Seal;
             }
-            queue.entries_wanted = Some(1);
+            queue.committer.entries_wanted = Some(1);
             let wait = sync_in.or_else(|| Some(seal_at?.saturating_duration_since(now)));
-            queue = match wait {
-                None => commits.wake_committer.wait(queue).unwrap_or_else(PoisonError::into_inner),
-                Some(wait) => {
-                    commits.wake_committer.wait_timeout(queue, wait).unwrap_or_else(PoisonError::into_inner).0
-                }
-            };
-            queue.entries_wanted = None;
+            commits.wake_committer.wait_for(&mut queue, wait.unwrap_or(Duration::MAX));
+            queue.committer.entries_wanted = None;
         }
     }
 
@@ -236,7 +234,7 @@ impl<'a> Committer<'a> {
             self.writers.learn(queue.frame.count(), Gathered::AtOnce);
             return queue;
         };
-        let is_gathering = &self.commits.is_gathering;
+        let is_gathering = &self.commits.log.is_gathering;
         let deadline = Instant::now() + GATHERING_MAX;
         is_gathering.store(true, Ordering::SeqCst);
         let gathered = loop {
@@ -250,10 +248,10 @@ impl<'a> Committer<'a> {
             if left.is_zero() || queue.is_closing || queue.frame.size_bytes() >= GATHERED_SIZE_BYTES_MAX {
                 break Gathered::Late;
             }
-            queue.entries_wanted = Some(wanted);
-            queue = self.commits.wake_committer.wait_timeout(queue, left).unwrap_or_else(PoisonError::into_inner).0;
+            queue.committer.entries_wanted = Some(wanted);
+            self.commits.wake_committer.wait_for(&mut queue, left);
         };
-        queue.entries_wanted = None;
+        queue.committer.entries_wanted = None;
         is_gathering.store(false, Ordering::SeqCst);
         self.writers.learn(queue.frame.count(), gathered);
         queue

@@ -90,7 +90,6 @@ pub enum OpenError {
     Failed {
         /// The directory.
         dir: PathBuf,
-        /// The reason.
         reason: String,
     },
     /// A row that the store needs for its start is damaged.
@@ -132,9 +131,6 @@ pub(super) enum Format {
 }
 
 /// Locks a directory for this process, and checks that it is a data directory.
-///
-/// # Errors
-/// When it is not a data directory, or when it cannot be used.
 pub(super) fn claim(dir: &Path, disk: &dyn Disk) -> Result<Claim, OpenError> {
     let io = |error| OpenError::Io { dir: dir.to_owned(), error };
     make_dir(dir, disk).map_err(io)?;
@@ -148,9 +144,6 @@ pub(super) fn claim(dir: &Path, disk: &dyn Disk) -> Result<Claim, OpenError> {
 }
 
 /// Locks a data directory for writing until the result is dropped, and makes it private.
-///
-/// # Errors
-/// When it is in use, or other users would keep their access.
 pub(super) fn lock(dir: &Path) -> Result<FileLock, OpenError> {
     let file = File::options().create(true).truncate(false).write(true).open(dir.join("LOCK"));
     let lock = take_lock(dir, file, File::try_lock)?;
@@ -171,10 +164,7 @@ fn make_private(dir: &Path) -> io::Result<()> {
     })
 }
 
-/// The same for a reader, who changes nothing. Without the file of the lock, nobody uses the directory.
-///
-/// # Errors
-/// When it is in use.
+/// Takes the lock for a reader, without changing the directory. Without the file of the lock, nobody uses the directory.
 pub(super) fn lock_shared(dir: &Path) -> Result<Option<FileLock>, OpenError> {
     match File::open(dir.join("LOCK")) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -195,9 +185,6 @@ fn take_lock(
 }
 
 /// The format of a directory.
-///
-/// # Errors
-/// When it is unknown, or cannot be read.
 pub(super) fn read_format(dir: &Path) -> Result<Format, OpenError> {
     Ok(match fs::read(dir.join("FORMAT")) {
         Ok(found) if found == FORMAT.as_bytes() || FORMATS_EXTENDED.contains(&&found[..]) => Format::Current,
@@ -228,8 +215,6 @@ pub(super) fn is_half_restored(dir: &Path) -> bool {
     dir.join(STAGING_DIR).is_dir() && dir.join("LOCK").is_file() && dir.join("FORMAT").try_exists().is_ok_and(|is| !is)
 }
 
-/// # Errors
-/// When that is so.
 pub(super) fn refuse_half_restored(dir: &Path) -> Result<(), OpenError> {
     let reason =
         "a restore is in progress or was cut off: run `ombak restore` again, or empty the directory".to_owned();
@@ -250,18 +235,12 @@ fn is_foreign(dir: &Path) -> io::Result<bool> {
 
 /// Marks a directory whose first start has begun. Its empty list of tables comes next, and then the format. So a
 /// directory with a format and without that list has lost it.
-///
-/// # Errors
-/// When the system reports one.
 pub(super) fn begin_format(dir: &Path, disk: &dyn Disk) -> io::Result<()> {
     File::create(dir.join("FORMAT.new"))?;
     disk.sync_dir(dir)
 }
 
 /// Writes the current format completely, before any data. After a crash, the directory has a known format, or no data.
-///
-/// # Errors
-/// When the system reports one.
 pub(super) fn write_format(dir: &Path, disk: &dyn Disk) -> io::Result<()> {
     let new = dir.join("FORMAT.new");
     let mut file = File::create(&new)?;
@@ -274,9 +253,6 @@ pub(super) fn write_format(dir: &Path, disk: &dyn Disk) -> io::Result<()> {
 }
 
 /// Names the current format in a directory that has one which it extends. This must come before any row is written.
-///
-/// # Errors
-/// When the system reports one.
 pub(super) fn extend_format(dir: &Path) -> io::Result<()> {
     // One byte changes in place, so this works on a full disk too, and a crash leaves either text.
     let file = dir.join("FORMAT");
@@ -322,9 +298,6 @@ pub(super) fn make_dir(dir: &Path, disk: &dyn Disk) -> io::Result<()> {
 }
 
 /// Removes a directory with all that is in it. Returns whether there was one.
-///
-/// # Errors
-/// When the system reports one.
 pub(super) fn remove_dir(dir: &Path) -> io::Result<bool> {
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),

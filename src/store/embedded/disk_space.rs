@@ -9,16 +9,15 @@
 
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Condvar, Mutex};
 use rustix::io::Errno;
 use rustix::process::{Resource, geteuid, getrlimit};
 
-use crate::store::Disk;
 use crate::support::receipt::{FailureKind, StoreError};
-use crate::support::telemetry::health::RESUMES_BY_ITSELF;
 
 /// The interval at which work that lacks room looks at the disk.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -66,12 +65,6 @@ struct State {
     is_closed: bool,
 }
 
-impl Disk for DiskSpace {
-    fn can_spare(&self, bytes: u64) -> bool {
-        self.admit_compaction(bytes).is_ok()
-    }
-}
-
 impl DiskSpace {
     pub(super) fn new(dir: PathBuf) -> Self {
         Self { dir, ..Self::default() }
@@ -103,15 +96,11 @@ impl DiskSpace {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Runs a compaction, which must have removed its unfinished files when it returns.
     pub(super) fn compacting<T>(&self, compact: impl FnOnce() -> T) -> T {
-        self.state().is_compacting = true;
+        self.state.lock().is_compacting = true;
         let done = compact();
-        self.state().is_compacting = false;
+        self.state.lock().is_compacting = false;
         self.changed.notify_all();
         done
     }
@@ -140,22 +129,19 @@ impl DiskSpace {
     }
 
     /// Does work for the log or a flush. If it lacks room, this ends a running compaction, and repeats it once.
-    ///
-    /// # Errors
-    /// Those of the work.
     pub(super) fn claim<T>(&self, mut work: impl FnMut() -> Result<T, StoreError>) -> Result<T, StoreError> {
         match work() {
             Err(error) if error.is_disk_full() => {}
             done => return done,
         }
         self.claims.fetch_add(1, Ordering::Relaxed);
-        drop(self.changed.wait_timeout_while(self.state(), COMPACTION_WAIT_MAX, |state| state.is_compacting));
+        self.changed.wait_while_for(&mut self.state.lock(), |state| state.is_compacting, COMPACTION_WAIT_MAX);
         let done = work();
         self.claims.fetch_sub(1, Ordering::Relaxed);
         done
     }
 
-    /// Does the same until the work has room. `lacks_room` hears of each attempt that has failed for lack of it.
+    /// Repeats the work until the disk has space for it. Calls `lacks_room` after each attempt that found the disk full.
     ///
     /// # Errors
     /// Any other error of the work, and its last one when the store closes.
@@ -185,8 +171,9 @@ impl DiskSpace {
 
     /// Waits until it is time for another look at the disk. Returns false if the store closes.
     pub(super) fn pause(&self) -> bool {
-        let waited = self.changed.wait_timeout_while(self.state(), POLL_INTERVAL, |state| !state.is_closed);
-        !waited.unwrap_or_else(PoisonError::into_inner).0.is_closed
+        let mut state = self.state.lock();
+        self.changed.wait_while_for(&mut state, |state| !state.is_closed, POLL_INTERVAL);
+        !state.is_closed
     }
 
     /// Notes that work which began at a time has failed, or has given up without an error.
@@ -203,7 +190,7 @@ impl DiskSpace {
 
     /// Ends all waits for room.
     pub(super) fn close(&self) {
-        self.state().is_closed = true;
+        self.state.lock().is_closed = true;
         self.changed.notify_all();
     }
 }
@@ -233,7 +220,7 @@ impl Shortages {
     pub(super) fn add(&mut self, work: Work, error: &StoreError, unwritten_bytes: u64) {
         if !self.has(work) {
             let reason = format!(
-                "{error}; {}; once that space is available, a running server {RESUMES_BY_ITSELF}",
+                "{error}; {}; once that space is available, a running server resumes by itself",
                 space_needed(unwritten_bytes)
             );
             self.0.push((work, StoreError::ReadOnly { kind: FailureKind::DiskFull, reason }));
@@ -275,7 +262,7 @@ mod tests {
     #[test]
     fn work_that_lacks_room_ends_a_compaction_and_causes_no_shortage() {
         let space = DiskSpace::default();
-        let is_compacting = || space.state().is_compacting;
+        let is_compacting = || space.state.lock().is_compacting;
         thread::scope(|scope| {
             scope.spawn(|| {
                 space.compacting(|| {

@@ -30,9 +30,6 @@ pub(super) struct Examined {
 
 impl Examined {
     /// The number of partitions with which Atomix maps were written, if any were.
-    ///
-    /// # Errors
-    /// When a row or an entry cannot be read.
     pub(super) fn map_partitions(mut self) -> Result<Option<Partitions>, LogError> {
         while let Some((_, entry)) = self.recovered.next()? {
             if let LogEntry::Map(delta) = LogEntry::decode(entry)? {

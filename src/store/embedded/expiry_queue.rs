@@ -72,7 +72,7 @@ async fn write(commits: &Commits, mut rows: ChangedRows, mut checked: DuePage) -
     }
     // A write that has put the same row again may have come after the check of its object.
     let is_unchanged =
-        |row: &Bytes| checked.seen >= queue.frozen_at && !queue.active.is_written_since(row, checked.seen);
+        |row: &Bytes| checked.seen >= queue.flusher.frozen_at && !queue.active.is_written_since(row, checked.seen);
     for row in checked.rows.into_iter().filter(is_unchanged) {
         rows.entry(row).or_insert(None);
     }

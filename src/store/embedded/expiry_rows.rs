@@ -1,9 +1,10 @@
 //! Derives the rows of the [expiry queue](super::expiry_queue) from writes and rules.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 
 use bytes::Bytes;
+use parking_lot::RwLock;
 
 use super::log_entry::LogEntry;
 use super::objects::header::Header;
@@ -31,7 +32,7 @@ pub(super) struct CurrentRules {
 impl CurrentRules {
     /// The caller holds the commit lock, so a write can tell whether it was prepared with other rules.
     pub(super) fn set(&self, rules: &Arc<Rules>) {
-        self.rules.write().unwrap_or_else(PoisonError::into_inner).clone_from(rules);
+        self.rules.write().clone_from(rules);
         self.serial.store(rules.latest, Ordering::Release);
     }
 
@@ -40,7 +41,7 @@ impl CurrentRules {
     }
 
     pub(super) fn of(&self, entry: &LogEntry) -> Option<Arc<Rule>> {
-        self.rules.read().unwrap_or_else(PoisonError::into_inner).of(&entry.object()?.bucket).cloned()
+        self.rules.read().of(&entry.object()?.bucket).cloned()
     }
 }
 
@@ -50,9 +51,6 @@ pub(super) fn stored_rules(view: &dyn View) -> Rules {
 }
 
 /// Adds the entry that a write needs, if any. `header` is that of the object before the write.
-///
-/// # Errors
-/// When a row of the object cannot be read.
 pub(super) fn add_entry(
     batch: &mut Batch,
     policy: &Policy,

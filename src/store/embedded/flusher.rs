@@ -1,9 +1,9 @@
 //! The flusher is the thread that writes memtables to tables. While there is nothing to flush, it sweeps rows that
 //! floors cover, and runs [cleanups](super::cleanup).
 
+use std::sync::Arc;
 #[cfg(test)]
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 use std::{mem, thread};
 
@@ -19,7 +19,7 @@ use crate::store::pacing::{HOLD_INTERVAL, RemovalPacer};
 use crate::support::activity;
 use crate::support::receipt::watermark::LogPosition;
 use crate::support::receipt::{FailureKind, StoreError};
-use crate::support::telemetry::background;
+use crate::support::telemetry::registry;
 use crate::support::wall_clock;
 
 /// The pause after a sweep could not end because of other writes.
@@ -91,15 +91,15 @@ impl<'a> Flusher<'a> {
         watermarks.durable.wait(frozen.position).blocking_recv().unwrap_or(Err(StoreError::Closed))?;
         self.check_room(&frozen.memtable)?;
         self.commits.backlog.iter().try_for_each(|backlog| backlog.prepare_flush())?;
-        let _job = background::begin("memtable flush");
+        let _job = registry::begin_job("memtable flush");
         let began = Instant::now();
         let slack = || if frozen.is_last { 0.0 } else { self.commits.flush_slack() };
         tree.flush(&frozen.memtable, metadata::of_flush(frozen.position, frozen.is_last), slack)?;
-        self.commits.flush_times.add_time(0, began.elapsed());
+        self.commits.tables.flush_times.add_time(0, began.elapsed());
         self.commits.note_flushed(frozen.position);
         self.commits.tables_changed();
         self.commits.merge_signal.want();
-        if let Some(waiter) = self.commits.queue().frozen_waiter.take() {
+        if let Some(waiter) = self.commits.queue().flusher.frozen_waiter.take() {
             // The merger may have panicked.
             let _ = waiter.send(());
         }
@@ -129,15 +129,15 @@ impl<'a> Flusher<'a> {
             }
             #[cfg(test)]
             assert!(!commits.flusher_panics.load(Ordering::SeqCst), "the test wants it");
-            queue.is_sweeping = !queue.is_closing && (self.cleanup.is_some() || commits.has_sweeps(&queue));
-            if !queue.is_sweeping {
+            queue.flusher.is_sweeping = !queue.is_closing && (self.cleanup.is_some() || commits.has_sweeps(&queue));
+            if !queue.flusher.is_sweeping {
                 self.pacer = None;
             }
-            let is_wanted = queue.is_drained || mem::take(&mut queue.flush_wanted);
+            let is_wanted = queue.is_drained || mem::take(&mut queue.flusher.flush_wanted);
             let memory_use = commits.tree.memory_use(&queue.active);
             let is_due = commits.is_flush_due(&memory_use);
             let is_sweep_owed = is_due
-                && queue.is_sweeping
+                && queue.flusher.is_sweeping
                 && queue.refusal().is_none()
                 && !queue.sweeps.is_empty()
                 && self.swept_bytes < memory_use.active_bytes / SWEPT_PART;
@@ -148,16 +148,16 @@ impl<'a> Flusher<'a> {
             }
             let wait = match () {
                 () if is_sweep_owed => None,
-                () if !queue.is_sweeping => Some(Duration::MAX),
+                () if !queue.flusher.is_sweeping => Some(Duration::MAX),
                 () if mem::take(&mut is_put_off) => Some(PUT_OFF),
                 () => self.wait_before_step(&queue),
             };
             if let Some(wait) = wait {
                 let is_held = commits.tree.has_held_memtables();
                 let wait = if is_held { wait.min(LET_GO_INTERVAL) } else { wait };
-                queue.flusher_waits = true;
-                queue = commits.wake_flusher.wait_timeout(queue, wait).unwrap_or_else(PoisonError::into_inner).0;
-                queue.flusher_waits = false;
+                queue.flusher.is_waiting = true;
+                commits.wake_flusher.wait_for(&mut queue, wait);
+                queue.flusher.is_waiting = false;
                 if is_held {
                     drop(queue);
                     commits.tree.free_unread_memtables();
@@ -193,10 +193,10 @@ impl<'a> Flusher<'a> {
         if let Some(last) = queue.last_dot.filter(|_| queue.is_drained || !self.commits.answers_before_sync()) {
             self.commits.write_unlogged(queue, metadata::with_clock_bound(last.time.max(Time(1))));
         }
-        queue.frozen_at = self.commits.tree.last_sequence();
-        queue.freezes = [Some((queue.position, wall_clock::system_time())), queue.freezes[0]];
+        queue.flusher.frozen_at = self.commits.tree.last_sequence();
+        queue.flusher.freezes = [Some((queue.position, wall_clock::system_time())), queue.flusher.freezes[0]];
         queue.transient = TransientRows::default();
-        queue.frozen_waiter = queue.flush_waiter.take();
+        queue.flusher.frozen_waiter = queue.flusher.flush_waiter.take();
         let memtable = self.commits.tree.freeze(&mut queue.active);
         Frozen { memtable, position: queue.position, is_last: queue.is_drained }
     }
@@ -218,7 +218,7 @@ impl<'a> Flusher<'a> {
         (outcome, usize::from(has_sweeps))
     }
 
-    /// Does the same for a sweep. Tests write in `meanwhile`, which is called once the step is prepared.
+    /// Does one step of a sweep. Tests write in `meanwhile`, which is called once the step is prepared.
     pub(super) fn sweep(&mut self, meanwhile: impl FnOnce()) -> (StepOutcome, usize) {
         let commits = self.commits;
         let Some(sweep) = commits.queue().sweeps.take_next() else { return (StepOutcome::Finished, 0) };
@@ -238,7 +238,7 @@ impl<'a> Flusher<'a> {
             let sequence = commits.write_unlogged(queue, changed);
             commits.note_transient(queue, transient, seen, sequence);
             if outcome == StepOutcome::Finished {
-                queue.swept_at = sequence;
+                queue.flusher.swept_at = sequence;
             }
             Ok((outcome, removed))
         });

@@ -88,9 +88,6 @@ fn replace_file(dir: &Path) -> io::Result<()> {
 }
 
 /// Makes a directory a copy, wherever it is started.
-///
-/// # Errors
-/// When the system reports one.
 pub(super) fn mark_as_copy(dir: &Path) -> io::Result<()> {
     fs::write(dir.join(NAME), "copy\n")
 }

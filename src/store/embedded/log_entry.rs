@@ -224,9 +224,6 @@ impl LogEntry {
     }
 
     /// Decodes what [`encode`](Self::encode) wrote. It may be [compressed].
-    ///
-    /// # Errors
-    /// When the bytes are damaged.
     pub(crate) fn decode(bytes: Bytes) -> Result<Self, StoreError> {
         let damaged = StoreError::Damaged { what: "log entry" };
         let mut bytes = match bytes.first() {

@@ -1,6 +1,6 @@
 //! Limits the memory that long keys take.
 //!
-//! The upper part of each table's index stays in memory. For ordinary keys it is a tiny part of the data. But it has
+//! The upper part of each table's index stays in memory. For ordinary keys, that part is tiny. But the part contains
 //! every sixteenth key of 1 KiB, and every key of 4 KiB, so a client could fill the memory with long names or members.
 //! A second, higher limit includes unflushed keys, because a flush cannot refuse them.
 
@@ -66,9 +66,6 @@ impl LongKeys {
     }
 
     /// Checks a write. Rows can always be deleted.
-    ///
-    /// # Errors
-    /// When it is refused, or when a row cannot be read.
     #[inline]
     pub(super) fn check(&self, tree: &Tree, changes: &Changes) -> Result<(), StoreError> {
         let mut added_bytes: usize = changes.bulks.iter().map(|bulk| bulk.counts.pinned_bytes).sum();

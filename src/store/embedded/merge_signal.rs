@@ -1,9 +1,9 @@
 //! Wakes the merger when there may be something to merge, when somebody orders a compaction, or when it must end.
 
 use std::mem;
-use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Condvar, Mutex};
 use tokio::sync::oneshot;
 
 use crate::support::receipt::StoreError;
@@ -27,7 +27,7 @@ struct State {
 
 impl MergeSignal {
     fn change(&self, change: impl FnOnce(&mut State)) {
-        change(&mut self.state.lock().unwrap_or_else(PoisonError::into_inner));
+        change(&mut self.state.lock());
         self.changed.notify_all();
     }
 
@@ -53,9 +53,8 @@ impl MergeSignal {
     /// Waits until there may be something to merge, or until the interval is over. Returns the new orders, or `None`
     /// once the merger must end.
     pub(super) fn wait(&self, interval: Duration) -> Option<Vec<Order>> {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let waited = self.changed.wait_timeout_while(state, interval, |state| !state.is_wanted && !state.is_ended);
-        let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
+        self.changed.wait_while_for(&mut state, |state| !state.is_wanted && !state.is_ended, interval);
         state.is_wanted = false;
         (!state.is_ended).then(|| mem::take(&mut state.orders))
     }

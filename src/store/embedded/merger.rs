@@ -32,7 +32,7 @@ pub(super) struct Merger<'a> {
     reclaim_at: Instant,
     /// The last merge, if it has failed.
     retry: Option<Retry>,
-    /// The same for a merge that drops deleted data.
+    /// When to retry a merge that drops deleted data.
     reclaim_retry: Option<Retry>,
     /// After a compaction for long keys: its [mark](Self::long_keys_mark), and the earliest time for the next.
     long_keys_compacted: Option<((u64, u64), Instant)>,
@@ -112,7 +112,7 @@ impl<'a> Merger<'a> {
     fn finish(&mut self, began: Instant, is_merged: bool) {
         let commits = self.commits;
         if is_merged {
-            commits.merge_times.add_time(0, began.elapsed());
+            commits.tables.merge_times.add_time(0, began.elapsed());
             commits.tree.show_tables();
             commits.merge_signal.want();
         }

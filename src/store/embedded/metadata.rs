@@ -33,8 +33,6 @@ pub(super) struct NewMetadata {
 }
 
 impl NewMetadata {
-    /// # Errors
-    /// When the rows that a copy needs cannot be read.
     pub(super) fn rows(self, view: &dyn View) -> Result<BTreeMap<Bytes, Bytes>, StoreError> {
         let actor = self.actor.map(|actor| row(row_key::own_actor(), actor.0));
         let clock_bound = self.clock_bound.map(|bound| row(row_key::own_clock(), bound.0));
@@ -44,34 +42,22 @@ impl NewMetadata {
 }
 
 /// The log position up to which the tables are complete. In a new directory, it is before the first write.
-///
-/// # Errors
-/// When the row cannot be read.
 pub(super) fn position_held(tables: &dyn View) -> Result<LogPosition, StoreError> {
     Ok(LogPosition(number(tables, &row_key::own_position())?.unwrap_or_default()))
 }
 
 /// The actor of the directory, if it has one yet.
-///
-/// # Errors
-/// When the row cannot be read.
 pub(super) fn actor(tables: &dyn View) -> Result<Option<ActorId>, StoreError> {
     Ok(number(tables, &row_key::own_actor())?.map(ActorId))
 }
 
 /// The name of the log, which may have more writes than the tables, or [`NO_LOG`]. `None` in a new directory, and in a
 /// directory of an earlier format.
-///
-/// # Errors
-/// When the row cannot be read.
 pub(super) fn log_name(tables: &dyn View) -> Result<Option<u64>, StoreError> {
     number(tables, &row_key::own_log())
 }
 
 /// The durable bound of the clock. In a new directory it is zero.
-///
-/// # Errors
-/// When the row cannot be read.
 pub(super) fn clock_bound(tables: &dyn View) -> Result<Time, StoreError> {
     Ok(row_value::time_at(tables, &row_key::own_clock())?.unwrap_or_default())
 }
@@ -110,10 +96,6 @@ pub(super) fn is_of_tables(key: &[u8]) -> bool {
     key == row_key::own_position().row || key == row_key::own_log().row || key == row_key::own_garbage().row
 }
 
-/// All records.
-///
-/// # Errors
-/// When a row cannot be read.
 pub(super) fn records(view: &dyn View) -> Result<Vec<(Bytes, Bytes)>, StoreError> {
     let mut records = Vec::new();
     view.scan(Range::prefix(row_key::records()), &mut |row, value| {
@@ -125,9 +107,6 @@ pub(super) fn records(view: &dyn View) -> Result<Vec<(Bytes, Bytes)>, StoreError
 }
 
 /// The identity of the data directory in which the Atomix maps were first written.
-///
-/// # Errors
-/// When a row cannot be read.
 pub(super) fn origin_of_maps(view: &dyn View) -> Result<u64, StoreError> {
     Ok(map_origin(&records(view)?).or(actor(view)?.map(|actor| actor.0)).unwrap_or_default())
 }

@@ -151,17 +151,11 @@ fn flush_journal(dir: &Path, engine: &Path) -> Result<PathBuf, OpenError> {
 }
 
 /// Whether fjall's directory still exists. If so, the tables may not have the name of the commit log yet.
-///
-/// # Errors
-/// When the directory cannot be read.
 pub(super) fn has_engine(dir: &Path) -> io::Result<bool> {
     dir.join(ENGINE_DIR).try_exists()
 }
 
 /// Removes fjall's directory. The tables must have the name of the commit log before this.
-///
-/// # Errors
-/// When the system reports one.
 pub(super) fn remove_engine(dir: &Path) -> io::Result<()> {
     if remove_dir(&dir.join(ENGINE_DIR))? { File::open(dir)?.sync_all() } else { Ok(()) }
 }

@@ -11,6 +11,7 @@
 mod actors;
 mod expiry_queue;
 mod expiry_rows;
+mod local;
 mod memory;
 mod open_files;
 mod options;
@@ -25,7 +26,6 @@ mod metadata;
 mod objects;
 mod row_key;
 mod row_value;
-mod transactions;
 mod tree;
 
 // Writes, the commit log, and the threads.

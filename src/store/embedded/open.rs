@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::backlog::Backlog;
@@ -51,7 +52,7 @@ impl EmbeddedStore {
         Self::open_for(options, None, None)
     }
 
-    /// Does the same for a server with so many partitions, if one is given. A copy then gets the new actor, and no
+    /// Opens the store, for a server if its number of partitions is given. A copy then gets the new actor, and no
     /// directory is converted whose Atomix maps have other partitions.
     pub(crate) fn open_for(
         options: EmbeddedOptions,
@@ -146,12 +147,12 @@ impl EmbeddedStore {
             threads: Mutex::new(threads),
             readers,
             shares,
-            fence: None,
+            fence: Arc::default(),
         })
     }
 
     /// The same store behind a fence.
-    pub(crate) fn behind(mut self, fence: Option<Arc<Fence>>) -> Self {
+    pub(crate) fn behind(mut self, fence: Arc<Fence>) -> Self {
         self.fence = fence;
         self
     }
@@ -219,9 +220,6 @@ fn new_commits(tree: Tree, options: &EmbeddedOptions, position: LogPosition) -> 
 }
 
 /// Starts the three threads. If the disk was too full for a log, they finish the start once there is room.
-///
-/// # Errors
-/// When the system cannot start a thread.
 fn start_threads(
     commits: &Arc<Commits>,
     log: Result<Log, StoreError>,
@@ -322,7 +320,7 @@ impl LogStart {
         Ok(log)
     }
 
-    /// Does the same beside the other threads, once they have flushed the replayed rows and the disk has room.
+    /// Begins the log beside the other threads, once they have flushed the replayed rows and the disk has room.
     fn begin_log_later(&mut self, commits: &Commits, full: &StoreError) -> Result<Log, StoreError> {
         while !commits.flushed.is_reached(self.behind) || commits.are_flushes_stopped() {
             // This asks for the flush.

@@ -161,9 +161,6 @@ pub(super) fn flush(
 }
 
 /// Merges if there are far more new runs than a running store allows. A long replay adds runs, and so does each start.
-///
-/// # Errors
-/// When the merge fails.
 pub(super) fn merge_if_behind(tree: &Tree) -> Result<(), StoreError> {
     while tree.new_runs() >= RUNS_MAX + NEW_RUNS_MERGED && tree.tables().merge_some()? {
         tree.show_tables();

@@ -58,9 +58,6 @@ pub(super) fn key_of(row: Bytes, value: &[u8]) -> Result<RowKey, StoreError> {
 }
 
 /// The value of a row without the version, for a caller that knows the key. This is cheaper, since it copies no key.
-///
-/// # Errors
-/// The same as those of [`open`].
 #[inline]
 pub(super) fn content(mut value: Bytes) -> Result<Bytes, StoreError> {
     value.advance(value.len() - split(&value)?.1.len());
@@ -110,9 +107,6 @@ pub(super) fn encode_time(key: &RowKey, time: Time) -> Bytes {
 }
 
 /// The time at the beginning of a value.
-///
-/// # Errors
-/// When it is too short.
 pub(super) fn take_time(value: &mut Bytes) -> Result<Time, StoreError> {
     let (time, _) = split_time(value)?;
     value.advance(size_of::<u64>());
@@ -129,17 +123,11 @@ pub(super) fn split_time(value: &[u8]) -> Result<(Time, &[u8]), StoreError> {
 }
 
 /// The time in the value of a row.
-///
-/// # Errors
-/// When the value is damaged.
 pub(super) fn decode_time(value: Bytes) -> Result<Time, StoreError> {
     take_time(&mut content(value)?)
 }
 
 /// The time in the value of a row, if the row exists.
-///
-/// # Errors
-/// When it cannot be read.
 pub(super) fn time_at(view: &dyn View, key: &RowKey) -> Result<Option<Time>, StoreError> {
     view.get(&key.row)?.map(decode_time).transpose()
 }
@@ -214,9 +202,6 @@ fn encode_queue(key: &RowKey, name: &RowKey) -> Bytes {
 }
 
 /// Decodes a value that [`encode_queue`] wrote, without its version.
-///
-/// # Errors
-/// When it is damaged.
 pub(super) fn decode_queue(mut value: Bytes) -> Result<RowKey, StoreError> {
     let damaged = StoreError::Damaged { what: "queue row" };
     let length = value.try_get_u32().map_err(|_| damaged.clone())? as usize;

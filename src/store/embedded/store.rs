@@ -2,13 +2,14 @@
 
 use std::ops::ControlFlow;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use bytes::Bytes;
-use tokio::sync::{Semaphore, oneshot, watch};
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinError;
 
 use super::commit::Commits;
@@ -17,14 +18,14 @@ use super::log::Log;
 use super::log_entry::LogEntry;
 use super::memory::MemoryShares;
 use super::objects::read::{Fitting, Found};
-use super::objects::{ages, index, listing, read, tombstones};
+use super::objects::{ages, index, listing, read};
 use super::snapshot::EmbeddedSnapshot;
 use super::tree::Tree;
 use super::tree::counts::RowCounts;
 use super::tree::layers::TreeView;
 use super::tree::tables::TableCounts;
 use super::tree::view::{Range, View};
-use super::{bucket_sizes, identity, maps, metadata, unsecured};
+use super::{identity, maps, metadata, unsecured};
 use crate::domain::atomix::{Change, KeyPage, MapEntry, MapKey, PageLimits, Partition};
 use crate::domain::cell::{CellKey, Path};
 use crate::domain::delta::Delta;
@@ -33,19 +34,22 @@ use crate::domain::expiry::{Expiry, Lifetime};
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::selection::{LiveCells, Selection};
+use crate::store::change_log::ChangeLog;
+use crate::store::expiry_queue::ExpiryQueue;
 use crate::store::maps::{MapDelta, MapStore, PartitionState, Tombstone};
+use crate::store::used_keys::UsedKeys;
 use crate::store::write_budget::WriteBudget;
 use crate::store::{
-    Abilities, Ages, BucketSizes, Deadlines, Demand, Fence, Grant, ObjectState, OpenObject, Records, Resolve,
-    SECURITY_RECORD, Seen, Snapshot, Store, StoreBase, StoreFuture, TombstonePage, values_bytes,
+    Control, DatedPosting, Demand, Fence, Grant, Mode, ObjectState, Objects, OpenObject, RecordStore, Records, Resolve,
+    SECURITY_RECORD, Seen, Snapshot, Store, StoreFuture, values_bytes,
 };
 use crate::support::receipt::watermark::LogPosition;
 use crate::support::receipt::{Receipt, StoreError};
+use crate::support::telemetry::health::Outage;
 use crate::support::telemetry::measure::{DurableCounts, Measure};
 use crate::support::telemetry::metrics;
 use crate::support::telemetry::tally::{self, Task};
 use crate::support::telemetry::task::{ThreadPool, spawn_blocking};
-use crate::support::telemetry::top::snapshot::DiskUsage;
 use crate::support::telemetry::work::{self, Work};
 use crate::support::wall_clock;
 
@@ -59,7 +63,6 @@ const LARGE_REPLACED_BYTES: usize = 1024 * 1024;
 const HELD: &str = "the disk is full again. A backup or export that was running the last time the disk filled up is \
     still holding memory: let that backup or export finish, or cancel it";
 
-/// The store.
 pub struct EmbeddedStore {
     pub(super) dir: PathBuf,
     /// The identity of the directory, which is also its first [actor](super::actors).
@@ -80,7 +83,7 @@ pub struct EmbeddedStore {
     pub(super) used_keys: AtomicUsize,
     /// Whoever deletes or replaces the row of an idempotency key holds this.
     pub(super) old_keys: Arc<Mutex<()>>,
-    pub(super) fence: Option<Arc<Fence>>,
+    pub(super) fence: Arc<Fence>,
 }
 
 /// The threads of the store.
@@ -92,14 +95,8 @@ pub(super) struct Threads {
 }
 
 impl EmbeddedStore {
-    fn tree(&self) -> &Tree {
+    pub(super) fn tree(&self) -> &Tree {
         &self.commits.tree
-    }
-
-    fn records_version(&self) -> MutexGuard<'_, u64> {
-        // The lock may be poisoned. The thread that panicked may have written a record without raising the version. The
-        // version itself is still valid.
-        self.records_version.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Makes a write, and notes it in the receipt.
@@ -116,7 +113,7 @@ impl EmbeddedStore {
         })
     }
 
-    /// Does the same on one of the threads that may wait for the disk. If the future is dropped, a read that
+    /// Runs a read on one of the threads that may wait for the disk. If the future is dropped, a read that
     /// has begun still runs to its end. The future is boxed, because it would make that of every request much larger.
     ///
     /// # Errors
@@ -140,7 +137,7 @@ impl EmbeddedStore {
         result
     }
 
-    /// Does the same for an object and its selected cells. Also returns the view from which they were read.
+    /// Reads an object and its selected cells. Also returns the view from which they were read.
     async fn find(
         &self,
         name: &ObjectName,
@@ -159,33 +156,7 @@ impl EmbeddedStore {
         Ok((Found { view, object }, cells))
     }
 
-    /// Does the work of [`Store::open_object`] and [`Deadlines::open_with`].
-    async fn open_within_memory(
-        &self,
-        name: &ObjectName,
-        place: (Path, Option<CellKey>),
-        register: Option<&CellKey>,
-        receipt: &mut Receipt,
-    ) -> Result<OpenObject, StoreError> {
-        loop {
-            let (place, room) = (place.clone(), receipt.memory.room());
-            let (found, view) = if self.tree().disk_waits().are_likely() {
-                let (name, register) = (name.clone(), register.cloned());
-                self.read_from_disk(move |view| read::open(view, &name, place, register.as_ref(), room)).await?
-            } else {
-                self.read_here(|view| read::open(view, name, place, register, room))
-            };
-            receipt.note(&self.commits.watermarks, view.seen());
-            // The view must not keep old rows in memory while this request waits.
-            drop(view);
-            match afforded(found?, |object| &object.values, receipt) {
-                Ok(object) => return Ok(object),
-                Err(bytes) => receipt.memory.make_room(bytes).await?,
-            }
-        }
-    }
-
-    /// Does the work of [`Store::update`]. `write` commits the delta.
+    /// Does the work of [`Objects::update`]. `write` commits the delta.
     pub(super) async fn read_and_write(
         &self,
         name: &ObjectName,
@@ -240,7 +211,7 @@ impl EmbeddedStore {
         }
         let (view, freezes) = {
             let queue = self.commits.queue();
-            (self.tree().view_of_tables(), queue.freezes)
+            (self.tree().view_of_tables(), queue.flusher.freezes)
         };
         let snapshot = spawn_blocking("a snapshot", move || {
             let position = metadata::position_held(&view)?;
@@ -288,7 +259,7 @@ impl EmbeddedStore {
         let Err(error) = self.sync().await else { return };
         self.commits.fail(&error);
         let is_committing = || {
-            let threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
+            let threads = self.threads.lock();
             threads.as_ref().is_some_and(|threads| !threads.committer.is_finished())
         };
         while is_committing() {
@@ -297,23 +268,17 @@ impl EmbeddedStore {
     }
 
     /// Waits until the disk has all previous writes.
-    ///
-    /// # Errors
-    /// When it may never get them.
     pub(crate) async fn sync(&self) -> Result<(), StoreError> {
         let position = self.commits.queue().position;
         self.synced(position.0).await
     }
 
-    pub(crate) fn has_unsynced_writes(&self) -> bool {
+    pub fn has_unsynced_writes(&self) -> bool {
         let position = self.commits.queue().position;
         !self.commits.watermarks.synced().is_reached(position)
     }
 
     /// Waits until the disk has the writes up to a position.
-    ///
-    /// # Errors
-    /// When it may never get them.
     pub(crate) async fn synced(&self, position: u64) -> Result<(), StoreError> {
         let (mark, position) = (self.commits.watermarks.synced(), LogPosition(position));
         if mark.is_reached(position) {
@@ -340,9 +305,6 @@ impl EmbeddedStore {
     }
 
     /// The number of rows in the directory. This scans all of them, so no request should do it.
-    ///
-    /// # Errors
-    /// When a row cannot be read.
     pub fn row_count(&self) -> Result<u64, StoreError> {
         row_count(&self.tree().view())
     }
@@ -374,7 +336,46 @@ async fn ended<T>(read: impl Future<Output = Result<(T, Work), JoinError>>) -> R
     Ok(read)
 }
 
-impl StoreBase for EmbeddedStore {
+impl Store for EmbeddedStore {
+    fn used_keys(&self) -> &dyn UsedKeys {
+        self
+    }
+
+    fn change_log(&self) -> &dyn ChangeLog {
+        self
+    }
+
+    fn expiry_queue(&self) -> &dyn ExpiryQueue {
+        self
+    }
+}
+
+impl Control for EmbeddedStore {
+    fn mode(&self) -> Mode<'_> {
+        Mode::Local(self)
+    }
+
+    fn fence(&self) -> &Fence {
+        &self.fence
+    }
+
+    fn grant(&self, needed: Time) -> Result<Grant, StoreError> {
+        self.extend_grant(needed)
+    }
+
+    fn replace_actor(&self, now: Time) -> Result<(), StoreError> {
+        self.continue_as_successor(now)
+    }
+
+    fn has_right_time(&self) -> bool {
+        true
+    }
+
+    fn outage(&self) -> Option<Outage> {
+        let failure = self.failure().map(|it| Outage { reason: it.to_string(), needs_restart: !it.is_disk_full() });
+        failure.or_else(|| self.commits.log.sync_timer.stall()).or_else(|| self.commits.budget.stall())
+    }
+
     fn identity(&self) -> u64 {
         self.actor.0
     }
@@ -385,11 +386,6 @@ impl StoreBase for EmbeddedStore {
 
     fn failure(&self) -> Option<StoreError> {
         self.commits.failure()
-    }
-
-    fn problem(&self) -> Option<String> {
-        let failure = self.failure().map(|failure| failure.to_string());
-        failure.or_else(|| self.commits.sync_timer.stall()).or_else(|| self.commits.budget.stall())
     }
 
     fn durable_counts(&self) -> DurableCounts {
@@ -427,69 +423,13 @@ impl StoreBase for EmbeddedStore {
         measures
     }
 
-    fn answers_before_sync(&self) -> bool {
-        self.commits.answers_before_sync()
-    }
-
     fn hasten_sync(&self) {
         self.commits.hasten_sync();
     }
 
-    fn records(&self) -> StoreFuture<'_, Records> {
-        Box::pin(async move {
-            let version = self.records_version();
-            Ok(Records { version: *version, records: metadata::records(&self.tree().view())? })
-        })
-    }
-
-    fn put_record<'a>(
-        &'a self,
-        key: Bytes,
-        value: Option<Bytes>,
-        since: Option<u64>,
-        receipt: &'a mut Receipt,
-    ) -> StoreFuture<'a, u64> {
-        Box::pin(async move {
-            let mut version = self.records_version();
-            if since.is_some_and(|since| since != *version) {
-                return Err(StoreError::Overtaken);
-            }
-            if key == SECURITY_RECORD {
-                unsecured::unmark(&self.dir).map_err(|error| StoreError::failed(error.to_string()))?;
-            }
-            self.write(LogEntry::Record(key, value), receipt)?;
-            *version += u64::from(since.is_some());
-            self.commits.records_version.send_if_modified(|known| {
-                *known = *version;
-                false
-            });
-            Ok(*version)
-        })
-    }
-
-    fn abilities(&self) -> Abilities<'_> {
-        Abilities {
-            ages: Some(self),
-            deadlines: Some(self),
-            expiry_queue: Some(self),
-            clocks: Some(self),
-            used_keys: Some(self),
-            transactions: Some(self),
-            change_log: Some(self),
-            disk: Some(self.commits.space()),
-            bucket_sizes: Some(self),
-            fence: self.fence.as_ref(),
-            ..Abilities::default()
-        }
-    }
-
-    fn record_changes(&self) -> Option<watch::Receiver<u64>> {
-        Some(self.commits.records_version.subscribe())
-    }
-
     fn close(&self) {
         self.commits.close();
-        let Some(threads) = self.threads.lock().unwrap_or_else(PoisonError::into_inner).take() else { return };
+        let Some(threads) = self.threads.lock().take() else { return };
         let (log, held) = (threads.committer.join(), threads.flusher.join());
         self.commits.end_merging();
         // If somebody still waits now, a thread has panicked.
@@ -511,39 +451,45 @@ impl StoreBase for EmbeddedStore {
     }
 }
 
-impl Store for EmbeddedStore {
-    fn grant(&self, needed: Time) -> Result<Grant, StoreError> {
-        self.extend_grant(needed)
-    }
-
-    fn tombstones(&self, after: Option<Bytes>) -> StoreFuture<'_, TombstonePage> {
+impl RecordStore for EmbeddedStore {
+    fn records(&self) -> StoreFuture<'_, Records> {
         Box::pin(async move {
-            let view = self.tree().view();
-            let found = spawn_blocking("a scan", move || tombstones::search(&view, after));
-            found.await.unwrap_or(Err(StoreError::Closed))
+            let version = self.records_version.lock();
+            Ok(Records { version: *version, records: metadata::records(&self.tree().view())? })
         })
     }
 
-    fn compact(&self) -> StoreFuture<'_, Option<(u64, u64)>> {
+    fn put_record<'a>(
+        &'a self,
+        key: Bytes,
+        value: Option<Bytes>,
+        since: Option<u64>,
+        receipt: &'a mut Receipt,
+    ) -> StoreFuture<'a, u64> {
         Box::pin(async move {
-            let before = self.tree().stored().size_bytes();
-            let (order, done) = oneshot::channel();
-            self.commits.merge_signal.order(order);
-            done.await.unwrap_or_else(|_| Err(self.failure().unwrap_or(StoreError::Closed)))?;
-            Ok(Some((before, self.tree().stored().size_bytes())))
-        })
-    }
-
-    fn pin_tables(&self) -> StoreFuture<'_, Option<Box<dyn Send>>> {
-        Box::pin(async move {
-            if !self.tree().stored().damaged_files().is_empty() {
-                return Err(StoreError::Damaged { what: "a table cannot be read; see `ombak repair --help`" });
+            let mut version = self.records_version.lock();
+            if since.is_some_and(|since| since != *version) {
+                return Err(StoreError::Overtaken);
             }
-            self.commits.flush_for_copy().await?;
-            Ok(Some(Box::new(self.tree().stored()) as Box<dyn Send>))
+            if key == SECURITY_RECORD {
+                unsecured::unmark(&self.dir).map_err(|error| StoreError::failed(error.to_string()))?;
+            }
+            self.write(LogEntry::Record(key, value), receipt)?;
+            *version += u64::from(since.is_some());
+            self.commits.records_version.send_if_modified(|known| {
+                *known = *version;
+                false
+            });
+            Ok(*version)
         })
     }
 
+    fn record_changes(&self) -> watch::Receiver<u64> {
+        self.commits.records_version.subscribe()
+    }
+}
+
+impl Objects for EmbeddedStore {
     // Reads run on the calling thread as long as the system has the tables in its cache. Another thread would cost more
     // than the read itself. But there are few threads that serve requests, and they must not wait for the disk. With
     // two of them, the disk would never have more than two reads to do.
@@ -570,10 +516,28 @@ impl Store for EmbeddedStore {
         name: &'a ObjectName,
         path: Path,
         from: Option<CellKey>,
+        register: Option<&'a CellKey>,
         _: Demand,
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, OpenObject> {
-        Box::pin(self.open_within_memory(name, (path, from), None, receipt))
+        Box::pin(async move {
+            loop {
+                let (place, room) = ((path.clone(), from.clone()), receipt.memory.room());
+                let (found, view) = if self.tree().disk_waits().are_likely() {
+                    let (name, register) = (name.clone(), register.cloned());
+                    self.read_from_disk(move |view| read::open(view, &name, place, register.as_ref(), room)).await?
+                } else {
+                    self.read_here(|view| read::open(view, name, place, register, room))
+                };
+                receipt.note(&self.commits.watermarks, view.seen());
+                // The view must not keep old rows in memory while this request waits.
+                drop(view);
+                match afforded(found?, |object| &object.values, receipt) {
+                    Ok(object) => return Ok(object),
+                    Err(bytes) => receipt.memory.make_room(bytes).await?,
+                }
+            }
+        })
     }
 
     fn snapshot(&self) -> StoreFuture<'_, Box<dyn Snapshot>> {
@@ -596,6 +560,29 @@ impl Store for EmbeddedStore {
     ) -> StoreFuture<'a, ObjectState> {
         let name = name.clone();
         Box::pin(self.read_with(receipt, move |view| read::inspect(view, &name)))
+    }
+
+    fn lifetimes<'a>(
+        &'a self,
+        bucket: &BucketName,
+        keys: &mut dyn Iterator<Item = &[u8]>,
+        expiry: &'a Expiry,
+        _: Demand,
+        receipt: &'a mut Receipt,
+    ) -> StoreFuture<'a, Vec<Option<Lifetime>>> {
+        let (names, owned) = (ages::Names::of(bucket, keys), expiry.clone());
+        let is_scan = names.count() > 1;
+        let read = move |view: &TreeView| names.lifetimes(view, &owned, LARGE_REPLACED_BYTES);
+        Box::pin(async move {
+            let mut found =
+                if is_scan { self.scan(receipt, read).await? } else { self.read_with(receipt, read).await? };
+            for (key, positions) in found.skipped {
+                let (_turn, expiry) = (self.large_replacements.acquire().await, expiry.clone());
+                let lifetime = self.scan(receipt, move |view| ages::of_large(view, &key, &expiry)).await?;
+                positions.into_iter().for_each(|at| found.by_key[at] = lifetime);
+            }
+            Ok(found.by_key)
+        })
     }
 
     fn commit<'a>(
@@ -649,75 +636,17 @@ impl Store for EmbeddedStore {
         after: Option<&'a Posting>,
         limit: usize,
         receipt: &'a mut Receipt,
-    ) -> StoreFuture<'a, Vec<Posting>> {
+    ) -> StoreFuture<'a, Vec<DatedPosting>> {
         let (bucket, range, after) = (bucket.clone(), range.clone(), after.cloned());
         self.scan(receipt, move |view| index::postings(view, &bucket, &range, after.as_ref(), limit))
     }
 }
 
-impl BucketSizes for EmbeddedStore {
-    fn estimate(&self) -> StoreFuture<'static, DiskUsage> {
-        let tree = self.tree().clone();
-        let estimate = move || bucket_sizes::estimate(&tree.stored(), &|| tree.tables().is_stopping());
-        Box::pin(async {
-            spawn_blocking("an estimate of bucket sizes", estimate).await.map_err(|_| StoreError::Closed)?
-        })
-    }
-}
-
-impl Ages for EmbeddedStore {
-    fn dated_postings<'a>(
-        &'a self,
-        bucket: &'a BucketName,
-        range: &'a IndexRange,
-        after: Option<&'a Posting>,
-        limit: usize,
-        receipt: &'a mut Receipt,
-    ) -> StoreFuture<'a, Vec<(Posting, Option<Duration>)>> {
-        let (bucket, range, after) = (bucket.clone(), range.clone(), after.cloned());
-        self.scan(receipt, move |view| index::dated_postings(view, &bucket, &range, after.as_ref(), limit))
-    }
-
-    fn lifetimes<'a>(
-        &'a self,
-        bucket: &BucketName,
-        keys: &mut dyn Iterator<Item = &[u8]>,
-        expiry: &'a Expiry,
-        receipt: &'a mut Receipt,
-    ) -> StoreFuture<'a, Vec<Option<Lifetime>>> {
-        let (names, owned) = (ages::Names::of(bucket, keys), expiry.clone());
-        let is_scan = names.count() > 1;
-        let read = move |view: &TreeView| names.lifetimes(view, &owned, LARGE_REPLACED_BYTES);
-        Box::pin(async move {
-            let mut found =
-                if is_scan { self.scan(receipt, read).await? } else { self.read_with(receipt, read).await? };
-            for (key, positions) in found.skipped {
-                let (_turn, expiry) = (self.large_replacements.acquire().await, expiry.clone());
-                let lifetime = self.scan(receipt, move |view| ages::of_large(view, &key, &expiry)).await?;
-                positions.into_iter().for_each(|at| found.by_key[at] = lifetime);
-            }
-            Ok(found.by_key)
-        })
-    }
-}
-
-impl Deadlines for EmbeddedStore {
-    fn open_with<'a>(
-        &'a self,
-        name: &'a ObjectName,
-        register: &'a CellKey,
-        _: Demand,
-        receipt: &'a mut Receipt,
-    ) -> StoreFuture<'a, OpenObject> {
-        Box::pin(self.open_within_memory(name, (Path::root(), None), Some(register), receipt))
-    }
-
-    fn has_old_servers(&self) -> StoreFuture<'_, bool> {
-        Box::pin(async { Ok(false) })
-    }
-}
-
 impl MapStore for EmbeddedStore {
+    fn answers_before_sync(&self) -> bool {
+        self.commits.answers_before_sync()
+    }
+
     fn map_partitions<'a>(&'a self, receipt: &'a mut Receipt) -> StoreFuture<'a, Vec<PartitionState>> {
         Box::pin(self.read_with(receipt, |view| maps::read::partitions(view)))
     }
@@ -783,9 +712,6 @@ impl Drop for EmbeddedStore {
 }
 
 /// The number of rows, without the tables' own metadata.
-///
-/// # Errors
-/// When a row cannot be read.
 pub(super) fn row_count(view: &dyn View) -> Result<u64, StoreError> {
     let mut count = 0;
     view.scan(Range::all(), &mut |row, _| {
@@ -830,7 +756,7 @@ mod tests {
             let whole = Selection::whole_object();
             store.update(&name, whole, demand, &mut receipt, &mut add).await.unwrap();
         }
-        let seen = store.read(&name, &Selection::whole_object(), demand, &mut receipt).await.unwrap();
+        let seen = Objects::read(&store, &name, &Selection::whole_object(), demand, &mut receipt).await.unwrap();
         assert_eq!(seen.cells.all().len(), 3);
         assert!(store.tree().disk_waits().are_likely());
         receipt.await.unwrap();

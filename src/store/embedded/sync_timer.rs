@@ -1,13 +1,15 @@
 //! Measures how long the committer has been waiting for the disk. A hung disk returns no error, so only this shows it.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::support::telemetry::health::RESUMES_BY_ITSELF;
-use crate::support::telemetry::rate_limit::RateLimit;
+use parking_lot::Mutex;
+
+use crate::support::telemetry::health::Outage;
+use crate::support::telemetry::rate_limit;
 
 /// A sync that takes this long is logged.
 const SLOW_AFTER: Duration = Duration::from_secs(2);
@@ -20,37 +22,30 @@ const STACK_BYTES: usize = 256 * 1024;
 pub(super) struct SyncTimer(Arc<Mutex<Option<Instant>>>);
 
 impl SyncTimer {
-    fn began(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn start(&self, now: Instant) {
-        *self.began() = Some(now);
+        *self.0.lock() = Some(now);
     }
 
     pub(super) fn stop(&self) {
-        *self.began() = None;
+        *self.0.lock() = None;
     }
 
     /// The age of the current sync, or zero.
     pub(super) fn age(&self) -> Duration {
-        self.began().map_or(Duration::ZERO, |began| began.elapsed())
+        self.0.lock().map_or(Duration::ZERO, |began| began.elapsed())
     }
 
     /// Describes the problem if the current sync has exceeded the limit.
-    pub(super) fn stall(&self) -> Option<String> {
+    pub(super) fn stall(&self) -> Option<Outage> {
         let age = self.age();
         (age >= STALLED_AFTER).then(|| {
             let cause = format!("writes are stalled because a disk sync has not finished after {} s", age.as_secs());
-            format!("{cause}; when the disk responds, the server {RESUMES_BY_ITSELF}")
+            Outage::temporary(&cause, "when the disk responds")
         })
     }
 
     /// Logs slow and stalled syncs until the result is dropped. This uses a thread, because a hung disk can block all of
     /// the runtime's workers.
-    ///
-    /// # Errors
-    /// When the system cannot start a thread.
     pub(super) fn watch(&self) -> io::Result<mpsc::Sender<()>> {
         let timer = self.clone();
         let (guard, dropped) = mpsc::channel();
@@ -68,7 +63,6 @@ impl SyncTimer {
 
 /// Returns whether the sync is stalled.
 fn log(age: Duration, was_stalled: bool) -> bool {
-    static LIMIT: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);
     let seconds = age.as_secs();
     let is_stalled = age >= STALLED_AFTER;
     if is_stalled && !was_stalled {
@@ -76,7 +70,7 @@ fn log(age: Duration, was_stalled: bool) -> bool {
     } else if was_stalled && !is_stalled {
         tracing::info!("the disk responds again; the store is accepting writes");
     } else if (SLOW_AFTER..2 * SLOW_AFTER).contains(&age)
-        && let Some(suppressed) = LIMIT.admit_subject(())
+        && let Some(suppressed) = rate_limit::admit(())
     {
         tracing::warn!(seconds, suppressed, "a disk sync is slow");
     }
@@ -93,7 +87,7 @@ mod tests {
         timer.start(Instant::now() - SLOW_AFTER);
         assert_eq!(timer.stall(), None);
         timer.start(Instant::now() - STALLED_AFTER);
-        assert!(timer.stall().unwrap().ends_with(RESUMES_BY_ITSELF));
+        assert!(!timer.stall().unwrap().needs_restart);
         timer.stop();
         assert_eq!((timer.stall(), timer.age()), (None, Duration::ZERO));
     }

@@ -550,10 +550,10 @@ fn log_files_come_free_whenever_the_log_has_grown() {
     for round in 1..5 {
         let position = commits.write(LogEntry::ClockBound(Time(round))).unwrap();
         commits.watermarks.durable.reach(position);
-        commits.logged_bytes.store(round * 100, Ordering::Relaxed);
+        commits.log.logged_bytes.store(round * 100, Ordering::Relaxed);
         let frozen = Flusher::new(&commits).next_memtable().unwrap();
         // These bytes are written during the flush.
-        commits.logged_bytes.fetch_add(60, Ordering::Relaxed);
+        commits.log.logged_bytes.fetch_add(60, Ordering::Relaxed);
         flusher.flush(&frozen).unwrap();
         assert_eq!(commits.flushed.reached(), position, "round {round}");
     }
@@ -590,7 +590,7 @@ fn writers_wait_where_the_log_has_grown_while_the_tables_stall() {
             let position = commits.write(LogEntry::ClockBound(Time(written))).unwrap();
             commits.watermarks.durable.wait(position).blocking_recv().unwrap().unwrap();
         }
-        assert!(commits.logged_bytes.load(Ordering::Relaxed) >= 2 * KEPT_BYTES);
+        assert!(commits.log.logged_bytes.load(Ordering::Relaxed) >= 2 * KEPT_BYTES);
         let frozen = Flusher::new(&commits).next_memtable().unwrap();
         Flusher::new(&commits).flush(&frozen).unwrap();
         assert!(commits.budget.try_acquire(1).is_some(), "the tables hold everything");

@@ -9,22 +9,18 @@ use std::thread::{self, JoinHandle};
 
 use super::commit::Commits;
 use crate::support::receipt::StoreError;
-use crate::support::telemetry::task;
+use crate::support::telemetry::{registry, task};
 
 /// Starts a thread that works on the commits. It ends with the result of `body`, or with `None` if `body` panics. In
 /// that case the store fails first, so that nobody waits any more. The error has the name of the thread.
-///
-/// # Errors
-/// When the system cannot start a thread.
 pub(super) fn spawn<T: Send + 'static>(
     name: &'static str,
     commits: &Arc<Commits>,
     body: impl FnOnce(&Commits) -> T + Send + 'static,
 ) -> io::Result<JoinHandle<Option<T>>> {
-    let commits = commits.clone();
+    let (commits, registry) = (commits.clone(), registry::current());
     thread::Builder::new().name(name.into()).spawn(move || {
-        // The shared state is behind locks. Wherever code takes over a poisoned lock, a comment describes the state
-        // that a panic may leave.
+        registry::join(registry);
         let ended = catch_unwind(AssertUnwindSafe(|| body(&commits)));
         let panicked = |panic: Box<dyn Any + Send>| {
             task::note(name, panic.as_ref());
@@ -42,7 +38,7 @@ mod tests {
     use super::super::{EmbeddedOptions, EmbeddedStore};
     use super::*;
     use crate::domain::dot::ActorId;
-    use crate::store::StoreBase;
+    use crate::store::{Control, RecordStore};
     use crate::support::receipt::Receipt;
 
     async fn store(dir: &tempfile::TempDir) -> EmbeddedStore {

@@ -28,17 +28,11 @@ pub(super) fn update(dir: &Path, rows: &dyn View) {
 }
 
 /// Marks a copy like its original. The rows must have been copied before.
-///
-/// # Errors
-/// When the system reports one.
 pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
     if is_marked(from) { File::create(to.join(NAME)).map(drop) } else { Ok(()) }
 }
 
 /// Removes the file durably. This must come before the record is written.
-///
-/// # Errors
-/// When the system reports one.
 pub(super) fn unmark(dir: &Path) -> io::Result<()> {
     match fs::remove_file(dir.join(NAME)) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),

@@ -1,10 +1,10 @@
 //! Idempotency keys. Each is a row, which shares an entry of the log with its write.
 
 use std::sync::atomic::Ordering;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::commit::Commits;
 use super::log_entry::LogEntry;
@@ -15,7 +15,7 @@ use super::tree::view::{Range, View};
 use super::{row_key, row_value};
 use crate::domain::dot::Time;
 use crate::domain::idempotency::{KeyId, UsedKey};
-use crate::domain::refusal::Refusal;
+use crate::domain::refusal::FinalRefusal;
 use crate::domain::selection::Selection;
 use crate::store::pacing::{Pacer, slack};
 use crate::store::used_keys::{Attempt, KeyLimits, KeyedWrite, Reserved, UsedKeys};
@@ -125,7 +125,7 @@ impl Attempt for FreeKey<'_> {
         Box::pin(self.store.read_and_write(self.write.name, selections, receipt, resolve, write))
     }
 
-    fn commit_alone<'a>(&'a mut self, refusal: Option<Refusal>, receipt: &'a mut Receipt) -> StoreFuture<'a, ()> {
+    fn commit_alone<'a>(&'a mut self, refusal: Option<FinalRefusal>, receipt: &'a mut Receipt) -> StoreFuture<'a, ()> {
         self.write.fingerprint = self.write.stored_fingerprint(refusal);
         Box::pin(async {
             receipt.note(&self.store.commits.watermarks, self.commit(None, |key| LogEntry::UsedKeys(vec![key]))?);
@@ -147,7 +147,7 @@ fn is_kept(key: &UsedKey, retention: Duration) -> bool {
 }
 
 fn lock(old_keys: &Mutex<()>) -> MutexGuard<'_, ()> {
-    old_keys.lock().unwrap_or_else(PoisonError::into_inner)
+    old_keys.lock()
 }
 
 async fn aside<T: Send + 'static>(

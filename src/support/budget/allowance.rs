@@ -77,9 +77,6 @@ impl Allowance {
     }
 
     /// Releases all memory, and waits for twice the size that was refused. Doubling limits the number of restarts.
-    ///
-    /// # Errors
-    /// When that takes too long.
     pub(crate) async fn restart(&mut self, refused_bytes: usize) -> Result<(), NoMemory> {
         self.recount();
         self.reservation.try_resize(0);
@@ -103,9 +100,6 @@ impl Allowance {
     }
 
     /// Waits until so many bytes can be taken.
-    ///
-    /// # Errors
-    /// When that takes too long.
     pub(crate) async fn make_room(&mut self, bytes: usize) -> Result<(), NoMemory> {
         if self.try_make_room(bytes) {
             return Ok(());

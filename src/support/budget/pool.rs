@@ -12,8 +12,9 @@ use std::fmt::Debug;
 use std::ops::RangeInclusive;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, Semaphore};
 
 use super::SMALL_BYTES_MAX;
@@ -89,7 +90,7 @@ impl Pool {
 
     fn state(&self) -> MutexGuard<'_, State> {
         // No change of the state can panic halfway.
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 
     pub(super) fn used_bytes(&self) -> usize {

@@ -102,20 +102,17 @@ pub fn decode(bytes: &Bytes, limits: TermLimits) -> Result<Term, DecodeError> {
 /// The beginning of a term, without the terms inside it. At this level, integers can have any size.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Token {
-    /// An integer.
     Integer(i128),
     /// An integer of any size: its sign, and its bytes with the least significant first.
     Big {
         /// Whether it is below zero.
         is_negative: bool,
-        /// The bytes.
         magnitude: Bytes,
     },
     /// A finite number.
     Float(f64),
     /// A name, in UTF-8.
     Atom(Bytes),
-    /// Bytes.
     Binary(Bytes),
     /// A list of small integers.
     String(Bytes),
@@ -351,9 +348,6 @@ pub fn encode(term: &Term) -> Result<Vec<u8>, EncodeError> {
 }
 
 /// Encodes a list with these terms.
-///
-/// # Errors
-/// When one of them has no external form.
 pub fn encode_list(terms: &[Term]) -> Result<Vec<u8>, EncodeError> {
     let mut out = vec![VERSION];
     write_list(terms, &mut out)?;

@@ -16,7 +16,6 @@ use bytes::Bytes;
 /// strings, functions or processes.
 #[derive(Clone, Debug)]
 pub enum Term {
-    /// An integer.
     Integer(i128),
     /// A finite number.
     Float(f64),
@@ -30,7 +29,6 @@ pub enum Term {
     List(Vec<Term>),
     /// A list that ends in a term other than a list, as in `[a|b]`. It has at least one term before the end.
     Improper(Vec<Term>, Box<Term>),
-    /// Bytes.
     Binary(Bytes),
 }
 

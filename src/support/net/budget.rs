@@ -62,7 +62,7 @@ impl Budget {
         Self::over(requests_max, MemoryBudget::new(buffered_bytes_max))
     }
 
-    /// The same with the memory that an engine uses too.
+    /// A budget over the memory that an engine uses too.
     pub(crate) fn over(requests_max: usize, memory: MemoryBudget) -> Self {
         let requests_max = requests_max.min(Semaphore::MAX_PERMITS / 2);
         let requests = Arc::new(Semaphore::new(requests_max));

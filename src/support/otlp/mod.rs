@@ -67,9 +67,6 @@ pub(crate) enum OtlpError {
 
 /// Makes a layer that listens to the spans of requests, and starts to send them. This must run inside a tokio runtime.
 /// It does not wait for the collector, which may start later.
-///
-/// # Errors
-/// When the endpoint is no URL, or the authorities cannot be read.
 pub(crate) fn start<S>(options: OtlpOptions) -> Result<(impl Layer<S>, Sending), OtlpError>
 where
     S: Subscriber + for<'a> LookupSpan<'a>,

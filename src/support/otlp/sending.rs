@@ -1,5 +1,5 @@
-//! Spans that have ended wait here until they are sent. There is room for a number of them, and a span that finds none
-//! is dropped. So a collector that does not answer costs requests no time, and the server little memory.
+//! Spans that have ended wait in a bounded queue until they are sent. A span that does not fit is dropped.
+//! So a collector that does not answer costs requests no time, and the server little memory.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,9 +8,10 @@ use std::time::Duration;
 use opentelemetry_otlp::SpanExporter;
 use opentelemetry_sdk::trace::{SpanData, SpanExporter as _};
 use tokio::sync::mpsc::{self, Receiver, Sender};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use crate::support::telemetry::rate_limit;
 use crate::support::telemetry::task::{self, JoinHandle};
 
 /// The number of spans that may wait. Each takes about a kilobyte.
@@ -21,8 +22,6 @@ const MESSAGE_SPANS_MAX: usize = 512;
 const GATHERING_TIME: Duration = Duration::from_millis(100);
 /// The server waits at most this long for the last spans to be sent.
 const END_TIMEOUT: Duration = Duration::from_secs(2);
-/// The log tells of dropped spans at most this often.
-const TELLING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Takes spans that have ended.
 pub(super) struct Spans {
@@ -91,34 +90,29 @@ async fn send(mut waiting: Receiver<SpanData>, exporter: SpanExporter, mut losse
                 losses.dropped.fetch_add(count, Ordering::Relaxed);
                 losses.error = Some(error.to_string());
             }
-            losses.tell();
+            losses.log();
         }
     }
 }
 
-/// The spans that were dropped, of which the log has not told yet.
+/// The dropped spans that are not logged yet.
 #[derive(Default)]
 struct Losses {
     dropped: Arc<AtomicU64>,
     /// Why the last message was not sent. There is no error if spans only came too fast.
     error: Option<String>,
-    told_at: Option<Instant>,
 }
 
 impl Losses {
-    fn tell(&mut self) {
-        if self.told_at.is_some_and(|at| at.elapsed() < TELLING_INTERVAL) {
-            return;
-        }
-        let dropped = self.dropped.swap(0, Ordering::Relaxed);
-        if dropped > 0 {
+    fn log(&mut self) {
+        if self.dropped.load(Ordering::Relaxed) > 0 && rate_limit::admit_statement(module_path!(), 1) {
+            let dropped = self.dropped.swap(0, Ordering::Relaxed);
             let error = self.error.take();
             tracing::warn!(
                 dropped,
                 error,
                 "some trace spans were dropped because the OpenTelemetry collector did not accept them"
             );
-            self.told_at = Some(Instant::now());
         }
     }
 }

@@ -98,33 +98,12 @@ pub enum StoreError {
          serves reads only with standby_stale_reads = true, or over HTTP with `Cache-Control: max-stale`"
     )]
     StaleStandby,
-    /// The same for a former primary.
+    /// A former primary refuses to serve outdated data.
     #[error(
         "this server takes no writes, because its standby was promoted. Its data is out of date, so it serves reads \
          only with standby_stale_reads = true, or over HTTP with `Cache-Control: max-stale`"
     )]
     StaleFormerPrimary,
-    /// The idempotency key of a write was used for another one.
-    #[error("this idempotency key was used for another request to this object")]
-    KeyReused,
-    /// An earlier attempt with the same idempotency key got a final refusal, whose details were not stored.
-    #[error(
-        "nothing was written, because an earlier attempt with this idempotency key was refused as final: it {fault}"
-    )]
-    RefusedBefore { fault: RefusedFor },
-    /// The store cannot change or read several objects atomically.
-    #[error(
-        "transactions and atomic reads need the embedded store, so nothing was done. With Cassandra, keep related \
-         values in one map, or send the writes with stop_on_failure, an idempotency key and final=true"
-    )]
-    NoTransactions,
-    /// The writes of a transaction together exceed the limits of one update.
-    #[error(
-        "nothing was written, because the transaction is too large: all its writes together are limited to \
-         {elements_max} members, fields and metadata entries (update_elements_max), and their names are limited by \
-         update_names_bytes_max"
-    )]
-    LargeTransaction { elements_max: usize },
     /// A transaction would change too much stored data.
     #[error(
         "nothing was written, because the transaction would add, change or remove more than {bytes_max} bytes of \
@@ -137,11 +116,6 @@ pub enum StoreError {
          when `ombak status` reports no problem"
     )]
     Resyncing,
-    /// It was used during the backup from which the store was restored.
-    #[error(
-        "this idempotency key was used during the backup that was restored, which may lack its write: read the object"
-    )]
-    KeyInDoubt,
     /// The store has as many idempotency keys as it may.
     #[error(
         "nothing was written, because there are too many idempotency keys: try again later, or raise \
@@ -154,36 +128,12 @@ pub enum StoreError {
     /// A write could not claim its object in time, or used its claim to resolve an earlier write.
     #[error("nothing was written, because the object could not be locked in time: try again")]
     NotClaimed,
-    /// A stored map is too large to be compared with its replacement.
-    #[error(
-        "nothing was written, because the stored map is too large to be replaced: change it with updates, or delete \
-         it first"
-    )]
-    MapTooLarge,
     /// A context does not identify all cells that its client was shown, so a remove would miss some.
     #[error(
         "nothing was written, because the context is from a datacenter that had not caught up with this object, and \
          does not identify all the data to remove: read again later, or send no context"
     )]
     IncompleteContext,
-    /// The outcome of a change to users or grants is unknown.
-    #[error(
-        "the change may or may not have been applied, because the database did not respond in time: check the current \
-         settings before you repeat it"
-    )]
-    ChangeInDoubt,
-    /// The request depends on whether an object has expired.
-    #[error(
-        "objects that can expire are unavailable, because the server's clock has jumped or is out of sync: try again \
-         later, or use another server"
-    )]
-    WrongClock,
-    /// A write has an invalid value in the field that `expire_at_field` names.
-    #[error(
-        "nothing was written, because the deadline in the bucket's expire_at_field {mistake}: send Unix seconds, or \
-         an RFC 3339 time with an offset, such as 2030-01-31T12:00:00Z"
-    )]
-    InvalidDeadline { mistake: DeadlineMistake },
 }
 
 /// The kind of a failure. The operator can react differently to each.
@@ -221,20 +171,9 @@ impl StoreError {
             Self::Failed { .. }
             | Self::Unanswered { .. }
             | Self::Overloaded
-            | Self::Shortfall { quorum: QuorumName::W | QuorumName::Dw, .. }
-            | Self::ChangeInDoubt => ErrorClass::Uncertain,
-            Self::RefusedBefore { fault: RefusedFor::Invalid } | Self::InvalidDeadline { .. } => ErrorClass::Invalid,
-            Self::KeyReused => ErrorClass::KeyReused,
-            Self::RefusedBefore { fault: RefusedFor::NotPresent | RefusedFor::Conflict }
-            | Self::NoTransactions
-            | Self::KeyInDoubt
-            | Self::IncompleteContext => ErrorClass::Conflict,
-            Self::TooLarge { .. }
-            | Self::RefusedBefore { fault: RefusedFor::OverLimit }
-            | Self::LongNames { .. }
-            | Self::LargeTransaction { .. }
-            | Self::ManyRows { .. }
-            | Self::MapTooLarge => ErrorClass::OverLimit,
+            | Self::Shortfall { quorum: QuorumName::W | QuorumName::Dw, .. } => ErrorClass::Uncertain,
+            Self::IncompleteContext => ErrorClass::Conflict,
+            Self::TooLarge { .. } | Self::LongNames { .. } | Self::ManyRows { .. } => ErrorClass::OverLimit,
             Self::ReadOnly { .. }
             | Self::Closed
             | Self::Unavailable { .. }
@@ -251,8 +190,7 @@ impl StoreError {
             | Self::Resyncing
             | Self::TooManyKeys
             | Self::DatacenterUnreachable
-            | Self::NotClaimed
-            | Self::WrongClock => ErrorClass::Unavailable,
+            | Self::NotClaimed => ErrorClass::Unavailable,
         }
     }
 
@@ -272,9 +210,7 @@ impl StoreError {
             | Self::Resyncing
             | Self::DatacenterUnreachable
             | Self::NotClaimed
-            | Self::IncompleteContext
-            | Self::ChangeInDoubt
-            | Self::WrongClock => Severity::Known,
+            | Self::IncompleteContext => Severity::Known,
             Self::TooLarge { .. }
             | Self::Overloaded
             | Self::Crowded { .. }
@@ -282,15 +218,8 @@ impl StoreError {
             | Self::Overtaken
             | Self::LongNames { .. }
             | Self::NoMemory
-            | Self::TooManyKeys
-            | Self::MapTooLarge => Severity::Limit,
-            Self::KeyReused
-            | Self::RefusedBefore { .. }
-            | Self::NoTransactions
-            | Self::LargeTransaction { .. }
-            | Self::ManyRows { .. }
-            | Self::KeyInDoubt
-            | Self::InvalidDeadline { .. } => Severity::None,
+            | Self::TooManyKeys => Severity::Limit,
+            Self::ManyRows { .. } => Severity::None,
             Self::Failed { .. } | Self::Damaged { .. } => Severity::Fault,
         }
     }
@@ -307,10 +236,17 @@ impl From<NoMemory> for StoreError {
     }
 }
 
-/// What a store error means for the client. Each HTTP API has one status for each class.
+/// What an error of the store or the engine means for the client. Each HTTP API has one status for each class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ErrorClass {
     Invalid,
+    NoSuchType,
+    WrongType,
+    /// A removed member or field does not exist.
+    NotPresent,
+    ResponseTooLarge,
+    /// The server is at fault.
+    Fault,
     KeyReused,
     Conflict,
     OverLimit,
@@ -318,32 +254,6 @@ pub(crate) enum ErrorClass {
     Unavailable,
     /// The write may have been applied. With every other class, nothing was written.
     Uncertain,
-}
-
-/// What an invalid deadline looks like.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub enum DeadlineMistake {
-    #[error("looks like milliseconds")]
-    Milliseconds,
-    #[error("looks like a duration")]
-    Duration,
-    #[error("is before September 2001 and so looks like an unset time")]
-    Unset,
-    #[error("is not a valid time")]
-    Other,
-}
-
-/// What was wrong with a refused write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub enum RefusedFor {
-    #[error("was invalid for the stored object")]
-    Invalid,
-    #[error("removed a member or field that did not exist")]
-    NotPresent,
-    #[error("made the object exceed a limit")]
-    OverLimit,
-    #[error("conflicted with the stored object")]
-    Conflict,
 }
 
 /// The quorums of Riak's requests.

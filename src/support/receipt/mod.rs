@@ -16,7 +16,7 @@ use crate::support::budget::Allowance;
 
 pub(crate) use self::error::FailureKind;
 pub use self::error::StoreError;
-pub(crate) use self::error::{DeadlineMistake, ErrorClass, QuorumName, RefusedFor};
+pub(crate) use self::error::{ErrorClass, QuorumName};
 
 /// A future that resolves when the outcome of a request is durable. Before that, nobody may learn the outcome. This
 /// includes values, "not found" and errors.
@@ -53,7 +53,7 @@ impl Receipt {
     }
 
     /// Makes the receipt wait until the disk has the writes, even if the store calls them durable before. This is for
-    /// writes that are noted from now on. [`hasten_sync`](crate::store::StoreBase::hasten_sync) makes the disk take
+    /// writes that are noted from now on. [`hasten_sync`](crate::store::Control::hasten_sync) makes the disk take
     /// them at once.
     pub fn wait_for_sync(&mut self) {
         self.until_synced = true;

@@ -1,9 +1,9 @@
 //! Marks for the durable part of a log. Receipts wait for them.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crossbeam_utils::CachePadded;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use super::StoreError;
@@ -69,7 +69,7 @@ struct Waiting {
 impl Watermark {
     fn waiting(&self) -> MutexGuard<'_, Waiting> {
         // The data is sound after a panic elsewhere, because none of the changes below can panic halfway.
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 
     pub(crate) fn reached(&self) -> LogPosition {

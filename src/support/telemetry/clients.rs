@@ -2,23 +2,21 @@
 //!
 //! Requests are recorded even while nobody is looking, because the interesting ones got stuck before that.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
+
+use super::registry::{self, Listed};
 use super::requests::RequestKind;
 use super::top::busiest;
-
-/// The limits on connections also limit this map.
-static CLIENTS: Mutex<BTreeMap<u64, Weak<Client>>> = Mutex::new(BTreeMap::new());
-static NEXT_ID: AtomicU64 = AtomicU64::new(0);
 
 /// An open connection. It is listed until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Client {
-    id: u64,
+    _listed: Listed,
     pub(super) protocol: &'static str,
     pub(super) peer: Option<SocketAddr>,
     connected: Instant,
@@ -33,7 +31,7 @@ struct State {
     /// The last user who logged in. Over HTTP and gRPC, each request may have another one.
     user: Option<Arc<str>>,
     next_id: u64,
-    requests: Vec<(u64, Request)>,
+    requests: Vec<(u64, ActiveRequest)>,
 }
 
 impl State {
@@ -42,14 +40,14 @@ impl State {
         self.user.get_or_insert_with(|| user.into())
     }
 
-    fn request(&mut self, id: u64) -> Option<&mut Request> {
+    fn request(&mut self, id: u64) -> Option<&mut ActiveRequest> {
         self.requests.iter_mut().find(|(other, _)| *other == id).map(|(_, request)| request)
     }
 }
 
 /// A running request.
 #[derive(Clone, Debug)]
-pub(super) struct Request {
+pub(super) struct ActiveRequest {
     pub(super) kind: RequestKind,
     pub(super) began: Instant,
     /// `None` stands for the user of the connection.
@@ -79,29 +77,23 @@ impl Stamp {
 
 impl Client {
     pub(crate) fn connect(protocol: &'static str, peer: Option<SocketAddr>) -> Arc<Self> {
-        let client = Arc::new(Self {
-            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
+        Arc::new_cyclic(|client| Self {
+            _listed: registry::add(client.clone()),
             protocol,
             peer,
             connected: Instant::now(),
             executing: AtomicU64::new(0),
             waiting: AtomicU64::new(0),
             state: Mutex::default(),
-        });
-        clients().insert(client.id, Arc::downgrade(&client));
-        client
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        })
     }
 
     pub(crate) fn set_user(&self, user: &str) {
-        self.state().set_user(user);
+        self.state.lock().set_user(user);
     }
 
     pub(super) fn user(&self) -> Option<Arc<str>> {
-        self.state().user.clone()
+        self.state.lock().user.clone()
     }
 
     /// Records the request that a pipeline starts to execute.
@@ -127,10 +119,10 @@ impl Client {
 
     /// Records a request that is not part of a pipeline. The protocol must limit the number of concurrent requests.
     pub(crate) fn begin(self: &Arc<Self>, kind: RequestKind, began: Instant, bucket: Option<String>) -> Running {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let id = state.next_id;
         state.next_id += 1;
-        state.requests.push((id, Request { kind, began, user: None, bucket, waits_for_durability: false }));
+        state.requests.push((id, ActiveRequest { kind, began, user: None, bucket, waits_for_durability: false }));
         Running { client: self.clone(), id }
     }
 
@@ -142,21 +134,15 @@ impl Client {
         }
     }
 
-    pub(super) fn requests(&self) -> Vec<Request> {
-        let state = self.state();
+    pub(super) fn requests(&self) -> Vec<ActiveRequest> {
+        let state = self.state.lock();
         let stamped = [(&self.executing, false), (&self.waiting, true)];
         let stamped = stamped.into_iter().filter_map(|(stamp, waits_for_durability)| {
             let (kind, since_connected) = Stamp(stamp.load(Ordering::Relaxed)).split()?;
             let began = self.connected + since_connected;
-            Some(Request { kind, began, user: None, bucket: None, waits_for_durability })
+            Some(ActiveRequest { kind, began, user: None, bucket: None, waits_for_durability })
         });
         stamped.chain(state.requests.iter().map(|(_, request)| request.clone())).collect()
-    }
-}
-
-impl Drop for Client {
-    fn drop(&mut self) {
-        clients().remove(&self.id);
     }
 }
 
@@ -171,7 +157,7 @@ pub(crate) struct Running {
 impl Running {
     /// Sets the user of the request and of its connection.
     pub(crate) fn set_user(&self, user: &str) {
-        let mut state = self.client.state();
+        let mut state = self.client.state.lock();
         let user = state.set_user(user).clone();
         if let Some(request) = state.request(self.id) {
             request.user = Some(user);
@@ -179,7 +165,7 @@ impl Running {
     }
 
     pub(crate) fn wait_for_durability(&self, waits: bool) {
-        if let Some(request) = self.client.state().request(self.id) {
+        if let Some(request) = self.client.state.lock().request(self.id) {
             request.waits_for_durability = waits;
         }
     }
@@ -187,7 +173,7 @@ impl Running {
     /// Counts the request for its client and user, if `ombak top` is running.
     pub(crate) fn count(&self) {
         if busiest::is_on() {
-            let user = self.client.state().request(self.id).and_then(|request| request.user.clone());
+            let user = self.client.state.lock().request(self.id).and_then(|request| request.user.clone());
             busiest::count_client(
                 self.client.protocol,
                 self.client.peer,
@@ -198,7 +184,7 @@ impl Running {
 
     /// Stops listing the request. This is for requests that are meant to wait, such as watches.
     pub(crate) fn hide(&self) {
-        let requests = &mut self.client.state().requests;
+        let requests = &mut self.client.state.lock().requests;
         if let Some(at) = requests.iter().position(|(id, _)| *id == self.id) {
             requests.swap_remove(at);
         }
@@ -211,12 +197,6 @@ impl Drop for Running {
     }
 }
 
-fn clients() -> MutexGuard<'static, BTreeMap<u64, Weak<Client>>> {
-    CLIENTS.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 pub(super) fn connected() -> impl Iterator<Item = Arc<Client>> {
-    // Dropping a client takes the lock, so the references are upgraded without it.
-    let all: Vec<_> = clients().values().cloned().collect();
-    all.into_iter().filter_map(|client| client.upgrade())
+    registry::entries::<Weak<Client>>().into_iter().filter_map(|client| client.upgrade())
 }

@@ -8,9 +8,19 @@ use serde::{Deserialize, Serialize};
 /// The name of the check that fails while the server stops.
 const STOPPING: &str = "stopping";
 
-/// The end of the message of a write failure that needs no restart. `ombak status` receives only the message, possibly
-/// from another release.
-pub(crate) const RESUMES_BY_ITSELF: &str = "resumes by itself";
+/// Why a store cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Outage {
+    pub(crate) reason: String,
+    pub(crate) needs_restart: bool,
+}
+
+impl Outage {
+    /// An outage that ends when the condition in `until` holds.
+    pub(crate) fn temporary(cause: &str, until: &str) -> Self {
+        Self { reason: format!("{cause}; {until}, the server resumes by itself"), needs_restart: false }
+    }
+}
 
 /// Makes a check. The result is the problem, if there is one.
 pub(crate) type Look = Box<dyn Fn() -> Option<String> + Send + Sync>;
@@ -52,7 +62,7 @@ impl Health {
         Self::noting(checks, Box::new(|| None))
     }
 
-    /// The same, with a line for operators.
+    /// Health with these checks, and with a line for operators.
     pub(crate) fn noting(checks: Vec<(&'static str, Look)>, note: Look) -> Self {
         Self(Arc::new(Inner {
             checks,
@@ -97,13 +107,8 @@ impl Health {
         self.0.notices.get().map(|notices| notices()).unwrap_or_default()
     }
 
-    /// Notes that the server is about to stop. From now on it is not ready.
-    pub fn stop(&self) {
-        self.begin_stop();
-    }
-
-    /// Does the same, and returns whether this is the first time.
-    pub(crate) fn begin_stop(&self) -> bool {
+    /// Notes that the server is about to stop. From now on it is not ready. Returns whether this is the first call.
+    pub(crate) fn stop(&self) -> bool {
         !self.0.is_stopping.swap(true, Ordering::Relaxed)
     }
 

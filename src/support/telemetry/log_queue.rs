@@ -53,9 +53,6 @@ impl Write for Unlocked {
 }
 
 /// Starts the thread. Until then, [`write`] writes directly.
-///
-/// # Errors
-/// When the system cannot start a thread.
 pub(crate) fn start() -> io::Result<()> {
     let (sender, lines) = mpsc::channel();
     let writer = thread::Builder::new().name("ombak-log".into()).stack_size(STACK_BYTES);

@@ -28,7 +28,6 @@ pub enum Value {
 /// A number that a part of the server reports.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Measure {
-    /// The metric.
     pub metric: &'static Metric,
     /// The values of the metric's labels, in their order.
     pub labels: Vec<Cow<'static, str>>,

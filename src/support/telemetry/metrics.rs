@@ -27,7 +27,6 @@ impl MetricType {
 pub struct Metric {
     /// Its name in Prometheus.
     pub name: &'static str,
-    /// Its type.
     pub metric_type: MetricType,
     /// The names of its labels.
     pub labels: &'static [&'static str],
@@ -63,7 +62,6 @@ macro_rules! metrics {
             }
         }
 
-        /// All metrics.
         pub static ALL: &[&Metric] = &[$($(&$metric),+),+];
     };
 }

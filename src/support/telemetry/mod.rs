@@ -2,7 +2,6 @@
 //! Knows: tasks and their panics, the names of requests, the work that they cost the store, the names of metrics.
 //! Must not know: any other module, so that every module may use it.
 
-pub(crate) mod background;
 pub(crate) mod clients;
 pub(crate) mod clock;
 mod counter;
@@ -17,6 +16,7 @@ pub(crate) mod operation;
 pub(crate) mod process;
 pub(crate) mod rate_limit;
 pub(crate) mod refused;
+pub(crate) mod registry;
 pub(crate) mod report;
 pub(crate) mod request;
 pub(crate) mod requests;

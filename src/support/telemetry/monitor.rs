@@ -1,22 +1,21 @@
-//! Hands a line about each request to the monitors that want it. No request waits for one.
+//! Gives a line about each request to the monitors whose filter matches. No request waits for a monitor.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-/// Each takes a connection of the control socket, and other commands need some too.
+use super::registry::{self, Listed};
+
+/// Each monitor takes a connection of the control socket, and other commands need some too.
 pub(crate) const MONITORS_MAX: usize = 8;
-/// The lines that wait for one monitor. It loses further ones.
+/// The number of lines that may wait for one monitor. Further lines are lost.
 const QUEUE_MAX: usize = 1_024;
 const TEXT_BYTES_MAX: usize = 2_000;
-/// The same for names and for the reason of an error.
+/// The limit for names and for the reason of an error.
 pub(crate) const NAME_BYTES_MAX: usize = 500;
-
-static IS_ON: AtomicBool = AtomicBool::new(false);
-static QUEUES: RwLock<Vec<Arc<Queue>>> = RwLock::new(Vec::new());
 
 /// The requests that a monitor wants.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -56,53 +55,39 @@ struct Queue {
 #[derive(Default)]
 pub(crate) struct Waiting {
     pub(crate) lines: Vec<RequestLine>,
-    /// The number of those that came after them, and found no room.
+    /// The number of later lines that did not fit.
     pub(crate) lost: u64,
-}
-
-impl Queue {
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// Whether there is any monitor.
 #[inline]
 pub(crate) fn is_on() -> bool {
-    IS_ON.load(Ordering::Relaxed)
+    registry::has_observer::<Arc<Queue>>()
 }
 
 /// Gets lines until it is dropped.
-pub(crate) struct Monitor(Arc<Queue>);
+pub(crate) struct Monitor {
+    queue: Arc<Queue>,
+    _listed: Listed,
+}
 
 impl Monitor {
     /// `None` if there are [`MONITORS_MAX`] already.
     pub(crate) fn start(filter: RequestFilter) -> Option<Self> {
-        let mut queues = QUEUES.write().unwrap_or_else(PoisonError::into_inner);
-        (queues.len() < MONITORS_MAX).then(|| {
-            let queue = Arc::new(Queue { filter, waiting: Mutex::default(), has_lines: Notify::new() });
-            queues.push(queue.clone());
-            IS_ON.store(true, Ordering::Relaxed);
-            Self(queue)
-        })
+        let queue = Arc::new(Queue { filter, waiting: Mutex::default(), has_lines: Notify::new() });
+        let monitor = Self { _listed: registry::add_observer(queue.clone()), queue };
+        let position = registry::entries::<Arc<Queue>>().iter().position(|queue| Arc::ptr_eq(queue, &monitor.queue))?;
+        (position < MONITORS_MAX).then_some(monitor)
     }
 
     /// Waits for lines, and takes all. There may be none.
     pub(crate) async fn take(&self) -> Waiting {
-        self.0.has_lines.notified().await;
-        std::mem::take(&mut *self.0.waiting())
+        self.queue.has_lines.notified().await;
+        std::mem::take(&mut *self.queue.waiting.lock())
     }
 }
 
-impl Drop for Monitor {
-    fn drop(&mut self) {
-        let mut queues = QUEUES.write().unwrap_or_else(PoisonError::into_inner);
-        queues.retain(|queue| !Arc::ptr_eq(queue, &self.0));
-        IS_ON.store(!queues.is_empty(), Ordering::Relaxed);
-    }
-}
-
-/// What a front end knows of a request, and the monitors whose names it has. It keeps no part of the request's memory.
+/// What a front end knows of a request, and the monitors whose filters match. It holds no part of the request's memory.
 #[derive(Clone, Default)]
 pub(crate) struct Sighting {
     queues: Vec<Arc<Queue>>,
@@ -131,17 +116,17 @@ impl Sighting {
         // An Atomix map without a namespace is named like a bucket without a type.
         let named = bucket.map(|(space, name)| (if space.is_empty() { &b"default"[..] } else { space }, name));
         let in_batch = batch_keys.iter().map(|[space, name, key]| (Some((&space[..], &name[..])), Some(&key[..])));
-        let has_names = |queue: &&Arc<Queue>| {
+        let has_names = |queue: &Arc<Queue>| {
             let RequestFilter { bucket: wanted, key_prefix, .. } = &queue.filter;
             in_batch.clone().chain([(named, key)]).any(|(named, key)| {
                 wanted.as_ref().is_none_or(|(bucket_type, name)| named == Some((bucket_type, name)))
                     && key_prefix.as_ref().is_none_or(|prefix| key.is_some_and(|key| key.starts_with(prefix)))
             })
         };
-        let queues: Vec<_> =
-            QUEUES.read().unwrap_or_else(PoisonError::into_inner).iter().filter(has_names).cloned().collect();
-        let shows =
-            |queue: &Arc<Queue>| (may_fail || !queue.filter.only_errors) && queue.waiting().lines.len() < QUEUE_MAX;
+        let queues: Vec<_> = registry::entries::<Arc<Queue>>().into_iter().filter(has_names).collect();
+        let shows = |queue: &Arc<Queue>| {
+            (may_fail || !queue.filter.only_errors) && queue.waiting.lock().lines.len() < QUEUE_MAX
+        };
         let text = if queues.iter().any(shows) { cut(text().as_bytes(), TEXT_BYTES_MAX) } else { String::new() };
         let [bucket_type, bucket, key] = [bucket.map(|names| names.0), bucket.map(|names| names.1), key]
             .map(|name| Some(cut(name?, NAME_BYTES_MAX)));
@@ -153,7 +138,7 @@ impl Sighting {
         let mut queues = self.queues.iter().filter(|queue| has_failed || !queue.filter.only_errors).peekable();
         let Some(line) = queues.peek().map(|_| complete(self.line)) else { return };
         for queue in queues {
-            match &mut *queue.waiting() {
+            match &mut *queue.waiting.lock() {
                 Waiting { lines, .. } if lines.len() < QUEUE_MAX => lines.push(line.clone()),
                 Waiting { lost, .. } => *lost += 1,
             }
@@ -162,7 +147,7 @@ impl Sighting {
     }
 }
 
-/// The beginning of some bytes as text, and their number if they are more.
+/// The first `bytes_max` bytes as text, followed by the full length if bytes were cut off.
 pub(crate) fn cut(bytes: &[u8], bytes_max: usize) -> String {
     let mut text = String::new();
     for chunk in bytes[..bytes.len().min(bytes_max)].utf8_chunks() {

@@ -25,7 +25,6 @@ pub(super) fn measures() -> Vec<Measure> {
 /// The memory and the load of the machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Machine {
-    /// Its memory, in bytes.
     pub(crate) memory_bytes: u64,
     /// The used memory, in bytes.
     pub(crate) used_bytes: u64,

@@ -2,20 +2,17 @@
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash, RandomState};
-use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::panic::Location;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-use tracing::callsite::Identifier;
+use parking_lot::Mutex;
 
 const WINDOW: Duration = Duration::from_secs(60);
-/// The lines of one kind in a window.
+/// The lines of one statement in a window.
 pub(crate) const LINES_MAX: u32 = 100;
-/// The lines in a window about one client and subject, so that they do not hide the others.
+/// The lines in a window about one subject, such as a client, so that they do not hide other subjects.
 const REPEATS_MAX: u32 = 5;
-
-#[derive(Default)]
-pub(crate) struct RateLimit(Mutex<Window>);
 
 #[derive(Default)]
 struct Window {
@@ -27,23 +24,23 @@ struct Window {
     suppressed: u64,
 }
 
-impl RateLimit {
-    /// Like [`Self::admit`], for a line that is not about a client.
-    pub(crate) fn admit_subject(&self, subject: impl Hash) -> Option<u64> {
-        self.admit(Ipv4Addr::UNSPECIFIED.into(), subject, Instant::now())
-    }
-
-    /// If a line may be logged, returns the number of those that were left out since the last one.
-    pub(super) fn admit(&self, address: IpAddr, subject: impl Hash, now: Instant) -> Option<u64> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).admit((address, subject), LINES_MAX, REPEATS_MAX, now)
-    }
+/// Whether the calling statement may log a line about `subject`. If so, returns the number of lines that were left out
+/// since its last one.
+#[track_caller]
+pub(crate) fn admit(subject: impl Hash) -> Option<u64> {
+    admit_within(Location::caller(), subject, LINES_MAX, REPEATS_MAX)
 }
 
 /// Whether a logging statement may write another line, if it is allowed `lines_max` in each window.
-pub(crate) fn admit_statement(statement: Identifier, lines_max: u32) -> bool {
-    static WINDOWS: LazyLock<Mutex<HashMap<Identifier, Window>>> = LazyLock::new(Mutex::default);
-    let mut windows = WINDOWS.lock().unwrap_or_else(PoisonError::into_inner);
-    windows.entry(statement).or_default().admit((), lines_max, lines_max, Instant::now()).is_some()
+pub(crate) fn admit_statement(statement: impl Hash, lines_max: u32) -> bool {
+    admit_within(statement, (), lines_max, lines_max).is_some()
+}
+
+fn admit_within(statement: impl Hash, subject: impl Hash, lines_max: u32, repeats_max: u32) -> Option<u64> {
+    static WINDOWS: LazyLock<Mutex<HashMap<u64, Window>>> = LazyLock::new(Mutex::default);
+    let mut windows = WINDOWS.lock();
+    let statement = windows.hasher().hash_one(statement);
+    windows.entry(statement).or_default().admit(subject, lines_max, repeats_max, Instant::now())
 }
 
 impl Window {
@@ -71,8 +68,8 @@ mod tests {
 
     #[test]
     fn lines_are_limited_and_the_others_counted() {
-        let (limit, now) = (RateLimit::default(), Instant::now());
-        let admit = |host: u8, at| limit.admit([10, 0, 0, host].into(), "bob", at);
+        let (mut window, now) = (Window::default(), Instant::now());
+        let mut admit = |host: u8, at| window.admit((host, "bob"), LINES_MAX, REPEATS_MAX, at);
         assert_eq!((0..20).filter_map(|_| admit(0, now)).count(), 5);
         assert_eq!(admit(1, now), Some(15));
         assert_eq!((2..202).filter_map(|host| admit(host, now)).count(), 94);

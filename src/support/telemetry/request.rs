@@ -198,7 +198,7 @@ struct Line {
     began: Instant,
     size_out: usize,
     is_logged: bool,
-    /// That of an error.
+    /// The reason of an error.
     reason: Option<String>,
     sighting: Option<Sighting>,
 }

@@ -1,8 +1,9 @@
 //! Counts requests and their durations, by their names.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
+
+use parking_lot::Mutex;
 
 use super::histogram::{Distribution, Histogram};
 use super::measure::Measure;
@@ -15,7 +16,7 @@ const KINDS_MAX: usize = 256;
 
 /// The outcome of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub(crate) enum RequestOutcome {
     /// The request got an answer.
     Ok,
     /// The request got an error.
@@ -24,7 +25,7 @@ pub(crate) enum Outcome {
     Stream,
 }
 
-impl Outcome {
+impl RequestOutcome {
     const ALL: [Self; 3] = [Self::Ok, Self::Error, Self::Stream];
 
     /// The name of the outcome in metrics and spans.
@@ -44,7 +45,7 @@ impl Outcome {
 
 /// The front end and the name of each kind of request. The index is the number of the kind.
 static NAMES: Mutex<Vec<(&'static str, String)>> = Mutex::new(Vec::new());
-static TIMES: Histogram<{ KINDS_MAX * Outcome::ALL.len() }> = Histogram::new();
+static TIMES: Histogram<{ KINDS_MAX * RequestOutcome::ALL.len() }> = Histogram::new();
 static DURABILITY_WAITS: Histogram = Histogram::new();
 
 /// The number of a kind of request.
@@ -54,7 +55,7 @@ pub(crate) struct RequestKind(pub(super) u16);
 impl RequestKind {
     /// The kind with this front end and name. Front ends should call this once for each kind.
     pub(crate) fn new(protocol: &'static str, name: impl Into<String>) -> Self {
-        let (mut names, name) = (NAMES.lock().unwrap_or_else(PoisonError::into_inner), name.into());
+        let (mut names, name) = (NAMES.lock(), name.into());
         let known = names.iter().position(|known| known.0 == protocol && known.1 == name);
         let number = known.unwrap_or_else(|| {
             // If there were more names, they would share the last kind.
@@ -67,7 +68,7 @@ impl RequestKind {
     }
 
     pub(super) fn name(self) -> String {
-        let names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
+        let names = NAMES.lock();
         names.get(usize::from(self.0)).map(|(_, name)| name.clone()).unwrap_or_default()
     }
 }
@@ -105,8 +106,8 @@ impl Meter {
     }
 
     /// Notes that the request has had its answer since `at`. The caller keeps the result until the answer may leave.
-    pub(crate) fn answered(self, at: Instant, outcome: Outcome, work: &Work) -> Answered {
-        let write = work.write.filter(|_| outcome == Outcome::Ok);
+    pub(crate) fn answered(self, at: Instant, outcome: RequestOutcome, work: &Work) -> Answered {
+        let write = work.write.filter(|_| outcome == RequestOutcome::Ok);
         Answered { meter: self, outcome, write, at, left: Some(at) }
     }
 }
@@ -115,7 +116,7 @@ impl Meter {
 #[derive(Debug)]
 pub(crate) struct Answered {
     meter: Meter,
-    outcome: Outcome,
+    outcome: RequestOutcome,
     write: Option<Operation>,
     at: Instant,
     /// The time since which the answer may leave. `None` while it waits.
@@ -139,7 +140,7 @@ impl Drop for Answered {
     fn drop(&mut self) {
         let left = self.left.unwrap_or_else(Instant::now);
         let took = left.saturating_duration_since(self.meter.began);
-        TIMES.add_time(usize::from(self.meter.kind.0) * Outcome::ALL.len() + self.outcome as usize, took);
+        TIMES.add_time(usize::from(self.meter.kind.0) * RequestOutcome::ALL.len() + self.outcome as usize, took);
         if let Some(write) = self.write {
             tally::note_answered(write, took);
         }
@@ -159,17 +160,16 @@ pub(crate) struct Totals {
 
 /// Adds up the requests to some front ends, except those of some kinds.
 pub(crate) fn totals(counted: &[&str], except: &[RequestKind]) -> Totals {
-    let protocols: Vec<_> =
-        NAMES.lock().unwrap_or_else(PoisonError::into_inner).iter().map(|(protocol, _)| *protocol).collect();
+    let protocols: Vec<_> = NAMES.lock().iter().map(|(protocol, _)| *protocol).collect();
     let mut totals = Totals::default();
     let is_counted =
         |(kind, protocol): &(usize, &str)| counted.contains(protocol) && !except.contains(&RequestKind(*kind as u16));
     for (kind, protocol) in protocols.into_iter().enumerate().filter(is_counted) {
         let (all, errors) = totals.protocols.entry(protocol).or_default();
-        for outcome in Outcome::ALL {
-            let times = TIMES.read(kind * Outcome::ALL.len() + outcome as usize);
+        for outcome in RequestOutcome::ALL {
+            let times = TIMES.read(kind * RequestOutcome::ALL.len() + outcome as usize);
             *all += times.count();
-            *errors += if outcome == Outcome::Error { times.count() } else { 0 };
+            *errors += if outcome == RequestOutcome::Error { times.count() } else { 0 };
             totals.times.join(&times);
         }
     }
@@ -178,11 +178,11 @@ pub(crate) fn totals(counted: &[&str], except: &[RequestKind]) -> Totals {
 
 /// The metrics of all requests that have come.
 pub(super) fn measures() -> Vec<Measure> {
-    let names = NAMES.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let names = NAMES.lock().clone();
     let mut measures = vec![Measure::new(&metrics::DURABILITY_WAIT, DURABILITY_WAITS.read(0))];
     for (kind, (protocol, name)) in names.into_iter().enumerate() {
-        for outcome in Outcome::ALL {
-            let times = TIMES.read(kind * Outcome::ALL.len() + outcome as usize);
+        for outcome in RequestOutcome::ALL {
+            let times = TIMES.read(kind * RequestOutcome::ALL.len() + outcome as usize);
             if times.count() > 0 {
                 let labels = vec![protocol.into(), name.clone().into(), outcome.name().into()];
                 measures.push(Measure { metric: &metrics::REQUEST_DURATION, labels, value: times.into() });
@@ -206,7 +206,7 @@ mod tests {
         assert_eq!(kinds.named("what a client sends"), kinds.named("what another one sends"));
         let began = Instant::now().checked_sub(Duration::from_secs(2)).unwrap();
         let meter = Meter::begin(kinds.named("second"), began);
-        let mut answered = meter.answered(Instant::now(), Outcome::Error, &Work::default());
+        let mut answered = meter.answered(Instant::now(), RequestOutcome::Error, &Work::default());
         answered.wait();
         drop(answered);
         let measured = measures();

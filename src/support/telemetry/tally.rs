@@ -2,9 +2,9 @@
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::counter::{Counter, Run, Running};
@@ -35,9 +35,7 @@ pub(crate) enum Event {
     ConsistentGet,
     /// A put or delete there.
     ConsistentPut,
-    /// A listing of keys.
     KeyListing,
-    /// A listing of buckets.
     BucketListing,
     /// An update of a map whose layout was guessed.
     LayoutGuessed,
@@ -52,7 +50,6 @@ const EVENTS: usize = Event::LargeObject as usize + 1;
 pub(crate) enum Task {
     /// A query of an index.
     IndexQuery,
-    /// A listing.
     Listing,
     /// A MapReduce job.
     Job,
@@ -92,7 +89,6 @@ pub(crate) struct UnderWay {
     began: Instant,
 }
 
-/// Begins an operation.
 pub(crate) fn begin(operation: Operation) -> UnderWay {
     if operation.is_write() {
         work::note_write(operation);
@@ -210,7 +206,7 @@ impl Tally {
 
     /// The operations of the last minute.
     pub(crate) fn of_last_minute(&self) -> Self {
-        match SAMPLES.lock().unwrap_or_else(PoisonError::into_inner).front() {
+        match SAMPLES.lock().front() {
             Some(before) => self.since(before),
             None => self.clone(),
         }
@@ -285,7 +281,7 @@ pub(crate) fn running(task: Task) -> u64 {
 pub(crate) async fn keep() -> Infallible {
     loop {
         {
-            let mut samples = SAMPLES.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut samples = SAMPLES.lock();
             if samples.len() >= SAMPLES_MAX {
                 samples.pop_front();
             }

@@ -105,9 +105,6 @@ pub(crate) fn spawn<T: Send + 'static>(
 }
 
 /// Runs work to its end, or until it panics. If this future is dropped before, the work goes on in a task of its own.
-///
-/// # Errors
-/// When the work panicked.
 pub(crate) fn finished<T: Send + 'static>(
     what: &'static str,
     work: BoxFuture<'static, T>,
@@ -212,11 +209,7 @@ impl Drop for ThreadPool {
     }
 }
 
-/// Runs work to its end, or until it panics. After a panic, the locks that the work held are free again if they are
-/// tokio's, and poisoned if they are the standard library's.
-///
-/// # Errors
-/// When the work panicked.
+/// Runs work to its end, or until it panics. After a panic, the locks that the work held are free again.
 pub(crate) fn caught<T>(
     what: &'static str,
     work: impl Future<Output = T>,

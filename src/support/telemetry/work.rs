@@ -119,7 +119,7 @@ impl Drop for StoreTimer {
     }
 }
 
-/// Does the same for a store that answers over a network.
+/// Counts the work of a store that answers over a network.
 pub(crate) fn in_remote_store<T>(work: impl Future<Output = T>) -> impl Future<Output = T> {
     activity::note_request();
     if !is_listened_to() {

@@ -83,7 +83,6 @@ pub enum TlsError {
     Untrusted {
         /// The name or address of the server.
         host: String,
-        /// The reason.
         reason: &'static str,
     },
 }

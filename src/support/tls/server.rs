@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 use std::pin::Pin;
-use std::sync::{Arc, LazyLock, PoisonError, RwLock};
+use std::sync::{Arc, LazyLock};
 use std::time::SystemTime;
 
 use openssl::asn1::Asn1Time;
@@ -13,6 +13,7 @@ use openssl::ssl::{
     self, AlpnError, Ssl, SslAcceptor, SslContext, SslMethod, SslOptions, SslSessionCacheMode, SslVersion,
 };
 use openssl::x509::X509VerifyResult;
+use parking_lot::RwLock;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::authorities::trust_clients;
@@ -98,20 +99,20 @@ impl TlsServer {
     /// # Errors
     /// When a file is missing or invalid. The previous content stays in use.
     pub fn reload(&self) -> Result<(), TlsError> {
-        *self.0.stamps.write().unwrap_or_else(PoisonError::into_inner) = self.0.files.stamps();
+        *self.0.stamps.write() = self.0.files.stamps();
         let context = context(&self.0.files)?;
-        *self.0.context.write().unwrap_or_else(PoisonError::into_inner) = context;
+        *self.0.context.write() = context;
         Ok(())
     }
 
     /// Whether the files have changed since the last attempt to read them.
     pub fn is_outdated(&self) -> bool {
-        *self.0.stamps.read().unwrap_or_else(PoisonError::into_inner) != self.0.files.stamps()
+        *self.0.stamps.read() != self.0.files.stamps()
     }
 
     /// The time at which the server's certificate expires, in seconds since 1970.
     pub fn expires_at(&self) -> Option<u64> {
-        let context = self.0.context.read().unwrap_or_else(PoisonError::into_inner);
+        let context = self.0.context.read();
         let left = Asn1Time::from_unix(0).ok()?.diff(context.certificate()?.not_after()).ok()?;
         u64::try_from(i64::from(left.days) * 24 * 60 * 60 + i64::from(left.secs)).ok()
     }
@@ -147,7 +148,7 @@ impl TlsServer {
     ) -> Result<TlsStream<S>, TlsError> {
         let _turn = self.0.turns.take().await;
         let handshake = Handshake::begin();
-        let mut ssl = Ssl::new(&self.0.context.read().unwrap_or_else(PoisonError::into_inner))?;
+        let mut ssl = Ssl::new(&self.0.context.read())?;
         if let Ok(index) = &*PROTOCOLS {
             ssl.set_ex_data(*index, protocols);
         }

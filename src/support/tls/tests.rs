@@ -3,9 +3,10 @@
 use std::fs;
 use std::pin::Pin;
 use std::process::Command;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use openssl::ssl::{Ssl, SslContextBuilder, SslFiletype, SslMethod, SslVersion};
+use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 
@@ -20,7 +21,7 @@ static MADE: Mutex<Weak<TempDir>> = Mutex::new(Weak::new());
 
 impl Certificates {
     fn get() -> Self {
-        let mut made = MADE.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut made = MADE.lock();
         let dir = made.upgrade().unwrap_or_else(|| {
             let dir = Arc::new(tempfile::tempdir().unwrap());
             let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/suites/security/make_certs.sh");

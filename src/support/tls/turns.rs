@@ -1,8 +1,8 @@
 //! The turns of handshakes. Only a limited number of them run at the same time, and slow ones end if others wait.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::sleep;
 
@@ -30,16 +30,12 @@ impl Turns {
         Self { free, crowd: Mutex::default(), arrived: Notify::new() }
     }
 
-    fn crowd(&self) -> MutexGuard<'_, Crowd> {
-        self.crowd.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Waits for a turn, which lasts until the result is dropped.
     pub(super) async fn take(&self) -> Option<SemaphorePermit<'_>> {
         if let Ok(turn) = self.free.try_acquire() {
             return Some(turn);
         }
-        self.crowd().waiting += 1;
+        self.crowd.lock().waiting += 1;
         let _waiting = Waiting(self);
         self.arrived.notify_one();
         // The semaphore never closes.
@@ -51,7 +47,7 @@ impl Turns {
         sleep(PATIENCE).await;
         loop {
             {
-                let mut crowd = self.crowd();
+                let mut crowd = self.crowd.lock();
                 if crowd.waiting > crowd.served {
                     crowd.served += 1;
                     return;
@@ -67,7 +63,7 @@ struct Waiting<'a>(&'a Turns);
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        let mut crowd = self.0.crowd();
+        let mut crowd = self.0.crowd.lock();
         crowd.waiting -= 1;
         crowd.served = crowd.served.saturating_sub(1);
     }

@@ -11,7 +11,7 @@ use crate::domain::dot::Time;
 use crate::domain::props::Property;
 use crate::domain::quorum::Quorum;
 use crate::store::cassandra::database::{Change, Consistency, DatabaseError, Part, Table};
-use crate::store::{Store, StoreBase};
+use crate::store::{Control, Objects, RecordStore};
 use crate::support::receipt::{Receipt, StoreError};
 use bytes::Bytes;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -226,7 +226,7 @@ async fn a_check_and_a_backup_wait_until_the_nodes_notice_that_one_has_died() {
     kill();
     assert_eq!(front.store.check().await.unwrap().objects, 1);
     kill();
-    assert!(front.store.snapshot().await.unwrap().next().await.unwrap().is_some());
+    assert!(front.store.snapshot().await.unwrap().next_object().await.unwrap().is_some());
 }
 
 #[tokio::test(start_paused = true)]
@@ -235,7 +235,7 @@ async fn a_lease_outlasts_two_renewals_that_time_out() {
     *front.link.slot_timeouts.lock().unwrap() = vec![Duration::from_secs(4); 2];
     for second in 0..30 {
         sleep(Duration::from_secs(1)).await;
-        assert_eq!(front.store.problem(), None, "after {second} s");
+        assert_eq!(front.store.outage(), None, "after {second} s");
     }
     assert!(front.link.slot_timeouts.lock().unwrap().is_empty());
 }

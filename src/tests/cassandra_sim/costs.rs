@@ -8,7 +8,7 @@ use crate::domain::content::Content;
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::SetOperation;
 use crate::domain::selection::Selection;
-use crate::store::Store;
+use crate::store::Objects;
 use crate::store::cassandra::Precautions;
 use crate::support::receipt::Receipt;
 use bytes::Bytes;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::domain::dot::Time;
-use crate::store::Store;
+use crate::store::Control;
 use crate::store::cassandra::database::{Database, Slot};
 use tokio::time::sleep;
 

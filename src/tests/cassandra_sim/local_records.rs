@@ -9,7 +9,7 @@ use crate::store::cassandra::database::{
     Slot, Table, Topology,
 };
 use crate::store::cassandra::{CassandraOptions, CassandraStore};
-use crate::store::{Store, StoreBase};
+use crate::store::{Control, Objects, RecordStore};
 use crate::support::receipt::{Receipt, StoreError};
 use bytes::Bytes;
 use tokio::time::{Instant, sleep};
@@ -79,10 +79,10 @@ async fn an_incomplete_copy_is_replaced_and_announced_after_the_partition() {
     let (site, store) = Site::start(true).await;
     let version = store.records().await.unwrap().version;
     sleep(Duration::from_secs(60)).await;
-    assert!(store.knows_records());
+    assert!(store.mode().knows_records());
     site.is_partitioned.store(false, Ordering::Relaxed);
     sleep(Duration::from_secs(3)).await;
-    assert!(*store.record_changes().unwrap().borrow() > version);
+    assert!(*store.record_changes().borrow() > version);
     assert_eq!(names(&store).await, ["a", "b"]);
 }
 
@@ -96,7 +96,7 @@ async fn a_change_whose_hint_was_lost_is_found_and_survives_a_partition() {
     sleep(Duration::from_secs(60)).await;
     assert_eq!(store.snapshot().await.unwrap().records().await.unwrap().len(), 3);
     assert_eq!(names(&store).await, ["a", "b", "c"]);
-    assert!(store.knows_records());
+    assert!(store.mode().knows_records());
 }
 
 impl Topology for Site {

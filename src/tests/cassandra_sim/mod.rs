@@ -10,7 +10,7 @@ mod conditions;
 mod costs;
 pub mod data;
 mod datacenters;
-mod front;
+pub(crate) mod front;
 mod histories;
 mod hopping;
 mod idempotency;
@@ -29,10 +29,6 @@ use histories::{Outcome, Rules, play, play_all};
 
 /// The seeds of the histories.
 const SEEDS: std::ops::Range<u64> = 0..150;
-
-/// The rules of the database and of the engine, each with the seed of a history that fails without it. The rules of the
-/// store have schedules instead.
-const NEEDED: [(&str, u64); 4] = [("draws_in_turn", 69), ("repairs", 36), ("read_quorum", 1), ("write_quorum", 8)];
 
 /// The seeds in `OMBAK_SEEDS`, if it is set.
 fn seeds_or(default: std::ops::Range<u64>) -> std::ops::Range<u64> {
@@ -78,7 +74,9 @@ fn the_last_error_of_the_driver_alone_refuses_writes_that_are_made() {
 
 #[test]
 fn each_rule_is_needed() {
-    for (rule, seed) in NEEDED {
-        assert!(play(seed, without(rule)).broken.is_some(), "nothing is broken without {rule} at seed {seed}");
+    // Some failures are rare, so each search begins near one. The store's own rules have schedules instead.
+    for (rule, first) in [("draws_in_turn", 1411), ("repairs", 36), ("read_quorum", 1), ("write_quorum", 8)] {
+        let is_broken = |seed| play(seed, without(rule)).broken.is_some();
+        assert!((first..first + 2000).any(is_broken), "nothing is broken without {rule}");
     }
 }

@@ -7,7 +7,7 @@ use crate::domain::content::Content;
 use crate::domain::context::CausalContext;
 use crate::domain::dot::Time;
 use crate::domain::selection::Selection;
-use crate::store::Store;
+use crate::store::Objects;
 use crate::store::cassandra::Precautions;
 use crate::store::cassandra::database::{Change, Consistency, Database, DatabaseError, Mutation, Part, Slice, Table};
 use crate::support::receipt::{Receipt, StoreError};

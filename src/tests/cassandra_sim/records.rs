@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::domain::key::BucketName;
 use crate::domain::props::{Property, PropsChange};
-use crate::security::{Algorithm, Audit, Directory, Refusal, RoleChange, Security};
+use crate::security::{Algorithm, Audit, Directory, RefusedChange, RoleChange, Security};
 use tokio::time::sleep;
 
 use super::cluster::{Call, Network};
@@ -16,7 +16,7 @@ async fn security(front: &Front) -> Security {
         .unwrap()
 }
 
-async fn change(security: &Security, change: impl Fn(&mut Directory) -> Result<(), Refusal> + Send) {
+async fn change(security: &Security, change: impl Fn(&mut Directory) -> Result<(), RefusedChange> + Send) {
     security.change(Audit { by: String::new(), command: String::new() }, change).await.unwrap();
 }
 

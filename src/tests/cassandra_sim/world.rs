@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::domain::cell::{Cell, CellKey, CounterShare, Element, FieldKind, FieldName, Path, Payload};
 use crate::domain::content::Content;
 use crate::domain::context::CausalContext;
-use crate::domain::datatype::update::{self, Request};
+use crate::domain::datatype::update::{self, UpdateInput};
 use crate::domain::datatype::{FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation};
 use crate::domain::delta::Delta;
 use crate::domain::dot::{Dot, Time};
@@ -18,8 +18,9 @@ use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::object::context_of;
 use crate::domain::quorum::Level;
 use crate::domain::selection::{LiveCells, Selection};
+use crate::store::Demand;
 use crate::store::cassandra::{CassandraOptions, CassandraStore, Clock, Precautions};
-use crate::store::{Demand, Store};
+use crate::store::{Control, Objects};
 use crate::support::receipt::{Receipt, StoreError};
 use bytes::Bytes;
 use tokio::time::Instant;
@@ -238,7 +239,7 @@ impl World {
             if let Some(context) = &mut context {
                 context.clamp_to_issued(dot.actor, dot.time.previous());
             }
-            let request = Request { dot, assigned: dot.time, context: context.as_ref(), hll_precision: 14 };
+            let request = UpdateInput { dot, assigned: dot.time, context: context.as_ref(), hll_precision: 14 };
             update::resolve(&operation, request, &seen, false).ok()
         };
         self.write(server, &name(), selections, resolve).await
@@ -313,7 +314,7 @@ impl World {
     pub async fn fetch(&self, server: &Server) -> Result<CausalContext, StoreError> {
         let begun = Instant::now();
         let receipt = &mut Receipt::default();
-        let mut object = server.store.open_object(&name(), Path::root(), None, DEMAND, receipt).await?;
+        let mut object = server.store.open_object(&name(), Path::root(), None, None, DEMAND, receipt).await?;
         let mut cells = object.values.all().to_vec();
         loop {
             let page = object.pages.next().await?;

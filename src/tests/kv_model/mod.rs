@@ -8,12 +8,12 @@ mod subjects;
 mod workload;
 
 use self::history::{Reaping, run, seeds};
-use self::subjects::{Embedded, Memory};
+use self::subjects::{Embedded, Paused};
 
 #[tokio::test(start_paused = true)]
-async fn histories_in_memory() {
+async fn histories_with_a_paused_clock() {
     for seed in seeds(0, crate::tests::sized(10, 200)) {
-        run(seed, 600, Reaping::WhenTold, &mut Memory::start(Reaping::WhenTold).await).await;
+        run(seed, 600, Reaping::WhenTold, &mut Paused::start(Reaping::WhenTold).await).await;
     }
 }
 

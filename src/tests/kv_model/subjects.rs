@@ -10,8 +10,8 @@ use crate::domain::object::ObjectLimits;
 use crate::domain::props::{Property, PropsChange};
 use crate::engine::{DeleteMode, Engine, EngineOptions};
 use crate::store::embedded::{EmbeddedOptions, EmbeddedStore};
-use crate::store::memory::MemoryStore;
-use crate::store::{Store, StoreBase};
+use crate::store::{Control, Store};
+use crate::tests::SlowStore;
 use tempfile::TempDir;
 
 use super::history::{Reaping, Subject};
@@ -81,18 +81,18 @@ impl Inside {
 
 const REAPED_AFTER: Duration = Duration::from_secs(3);
 
-/// The service with the memory store. It cannot be restarted.
-pub struct Memory(Inside);
+/// The service with a store that lets the clock be paused. It cannot be restarted.
+pub struct Paused(Inside);
 
-impl Memory {
+impl Paused {
     pub async fn start(reaping: Reaping) -> Self {
-        let inside = Inside::start(Arc::new(MemoryStore::new(ActorId(1))), reaping).await;
+        let inside = Inside::start(Arc::new(SlowStore::new(ActorId(1))), reaping).await;
         inside.create_types().await;
         Self(inside)
     }
 }
 
-impl Subject for Memory {
+impl Subject for Paused {
     async fn ask(&mut self, request: &Request) -> Vec<Reply> {
         self.0.ask(request).await
     }

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 
 use crate::domain::cell::{FieldKind, FieldName, Path};
 use crate::domain::context::CausalContext;
-use crate::domain::datatype::update::{self, Request, UpdateError};
+use crate::domain::datatype::update::{self, UpdateError, UpdateInput};
 use crate::domain::datatype::{DataType, FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation};
 use crate::domain::delta::Delta;
 use crate::domain::dot::{ActorId, Dot, Time};
 use crate::domain::object;
-use crate::domain::replica::Replica;
 use crate::domain::selection::{LiveCells, Selection};
+use crate::tests::model::replica::Replica;
 use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -179,7 +179,8 @@ impl Attempt {
     /// Resolves the operation again, with other cells.
     pub(crate) fn resolve(&self, cells: &LiveCells) -> Result<Delta, UpdateError> {
         let context = self.reading.as_ref().map(|reading| &reading.context);
-        let request = Request { dot: self.dot, assigned: self.assigned, context, hll_precision: self.hll_precision };
+        let request =
+            UpdateInput { dot: self.dot, assigned: self.assigned, context, hll_precision: self.hll_precision };
         update::resolve(&self.operation, request, cells, false)
     }
 }
@@ -209,7 +210,7 @@ impl Play {
                 let (context, before) = (reading.as_ref().map(|r| &r.context), self.replicas[at].clone());
                 let dot = self.next_dot(at);
                 let assigned = if self.clocks_in_order { dot.time } else { *assigned };
-                let request = Request { dot, assigned, context, hll_precision: *hll_precision };
+                let request = UpdateInput { dot, assigned, context, hll_precision: *hll_precision };
                 let planned = before.select(&operation.plan(context.is_some()));
                 let result = update::resolve(operation, request, &planned, false);
                 if let Ok(delta) = &result {

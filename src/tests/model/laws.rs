@@ -1,12 +1,12 @@
 //! Laws that hold for every history of every data type (`ARCHITECTURE.md#invariants`).
 
 use crate::domain::cell::{Cell, CellKey, Element, FieldKind, FieldName, Path, Payload};
-use crate::domain::datatype::update::{self, Request};
+use crate::domain::datatype::update::{self, UpdateInput};
 use crate::domain::datatype::value::fold;
 use crate::domain::datatype::{FieldOperation, MapOperation, Operation, SetOperation};
 use crate::domain::dot::{ActorId, Dot, Time};
-use crate::domain::replica::Replica;
 use crate::domain::selection::{LiveCells, Selection};
+use crate::tests::model::replica::Replica;
 use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -200,7 +200,7 @@ fn a_request_may_remove_very_many_members_and_fields() {
         LiveCells::new(names.iter().map(cell).collect())
     };
     let removed = |operation: &Operation, seen: &LiveCells| {
-        let request = Request { dot, assigned: dot.time, context: None, hll_precision: 14 };
+        let request = UpdateInput { dot, assigned: dot.time, context: None, hll_precision: 14 };
         update::resolve(operation, request, seen, false).unwrap().floors.len()
     };
 

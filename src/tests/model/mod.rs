@@ -4,4 +4,5 @@ pub mod history;
 mod laws;
 pub mod recorded;
 mod reference;
+pub mod replica;
 mod vectors;

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use crate::domain::cell::{CellKey, Element, Path};
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::DataType;
-use crate::domain::datatype::update::{self, Request};
+use crate::domain::datatype::update::{self, UpdateInput};
 use crate::domain::datatype::value::fold;
 use crate::domain::dot::{ActorId, Dot, Time};
-use crate::domain::replica::Replica;
 use crate::domain::selection::{LiveCells, Selection};
+use crate::tests::model::replica::Replica;
 use serde_json::Value as Json;
 
 use super::recorded;
@@ -92,7 +92,7 @@ impl Play {
         let assigned = Time(step["ts"].as_u64().unwrap_or(n));
         let replica = self.replicas.entry(actor.to_owned()).or_default();
         let seen = replica.select(&operation.plan(context.is_some()));
-        let request = Request { dot, assigned, context: context.as_ref(), hll_precision: self.hll_precision };
+        let request = UpdateInput { dot, assigned, context: context.as_ref(), hll_precision: self.hll_precision };
         let resolved = update::resolve(&operation, request, &seen, false);
         match (resolved, step["result"] == "error") {
             (Ok(delta), false) => {

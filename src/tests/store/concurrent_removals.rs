@@ -8,7 +8,7 @@ use crate::domain::datatype::value::ValueBuilder;
 use crate::domain::datatype::{DataType, FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::{DeleteRequest, Engine, MemberRange, ReadOptions, Update, WriteOptions};
-use crate::store::Store;
+use crate::store::embedded::RowLimits;
 use crate::support::receipt::Receipt;
 use futures_util::FutureExt;
 
@@ -54,13 +54,8 @@ async fn check(read: impl AsyncFn(&Engine) -> String) {
         engine.plain_delete(&name(), request, &mut Receipt::default()).await.unwrap();
     };
     let removal = || MapOperation { removes: set("s").fields().to_vec(), ..MapOperation::default() };
-    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let stores: [Arc<dyn Store>; 3] = [
-        Arc::new(SlowStore::new(ACTOR)),
-        Arc::new(SlowStore::over(open(dirs[0].path()))),
-        Arc::new(SlowStore::over(open_packed(dirs[1].path()))),
-    ];
-    for store in stores {
+    for rows in [RowLimits::default(), RowLimits { packed_cells_max: 0, ..RowLimits::default() }] {
+        let store = Arc::new(SlowStore::with_rows(ACTOR, rows));
         let engine = Engine::start(store, engine_options()).await.unwrap();
         check_interleavings(&engine, &read, &delete).await;
         check_interleavings(&engine, &read, async |engine| update(engine, removal()).await).await;

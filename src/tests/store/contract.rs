@@ -688,7 +688,7 @@ async fn a_range_is_resumed_behind_any_posting(store: &dyn Store) {
         let IndexRange::Terms { from, .. } = between("n_int", term, term) else { panic!() };
         let after = Posting { term: Some(from), key: bytes(key) };
         let found = store.postings(&bucket("b"), &range, Some(&after), 100, &mut Receipt::default()).await.unwrap();
-        found.into_iter().map(|posting| posting.key).collect()
+        found.into_iter().map(|(posting, _)| posting.key).collect()
     };
     assert_eq!(behind("1", "k11").await, ["k21", "k13", "k23"]);
     assert_eq!(behind("1", "k15").await, ["k21", "k13", "k23"]);
@@ -861,7 +861,7 @@ async fn a_snapshot_shows_one_moment(store: &dyn Store) {
     let (small, large, plain) = (object("small"), object("large"), object("plain"));
     let shown = async |mut snapshot: Box<dyn Snapshot>| -> BTreeMap<ObjectName, (LiveCells, Vec<CellKey>)> {
         let mut shown = BTreeMap::new();
-        while let Some((name, mut content)) = snapshot.next().await.unwrap() {
+        while let Some((name, mut content)) = snapshot.next_object().await.unwrap() {
             let keys = keys_on(&mut *content.pages).await;
             shown.insert(name, (content.values, keys));
         }

@@ -10,9 +10,9 @@ use crate::domain::context::CausalContext;
 use crate::domain::delta::Delta;
 use crate::domain::dot::{Dot, Time};
 use crate::domain::floor::Floor;
-use crate::domain::replica::Replica;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::embedded::{EmbeddedOptions, RowLimits};
+use crate::tests::model::replica::Replica;
 
 use super::support::*;
 

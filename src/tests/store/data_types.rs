@@ -11,9 +11,9 @@ use crate::domain::delta::Delta;
 use crate::domain::object::{self, Delete, ObjectLimits};
 use crate::domain::props::BucketProps;
 use crate::domain::selection::Selection;
-use crate::store::embedded::{Durability, EmbeddedOptions, RowLimits};
-use crate::store::memory::MemoryStore;
-use crate::store::{Layout, Store};
+use crate::store::Layout;
+use crate::store::Objects;
+use crate::store::embedded::{Durability, EmbeddedOptions, EmbeddedStore, RowLimits};
 use crate::support::receipt::Receipt;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -53,9 +53,9 @@ fn event() -> impl Strategy<Value = Event> {
 /// A store that must show what the model shows.
 struct Subject {
     what: &'static str,
-    store: Box<dyn Store>,
+    store: EmbeddedStore,
     /// The directory of the store, and the options to open it again.
-    kept: Option<(TempDir, EmbeddedOptions)>,
+    kept: (TempDir, EmbeddedOptions),
 }
 
 impl Subject {
@@ -66,27 +66,27 @@ impl Subject {
         let unflushed_size_bytes_max = 10_000;
         let durability = Durability::NoneForBenches;
         let options = EmbeddedOptions { rows, durability, unflushed_size_bytes_max, ..options(dir.path()) };
-        let store = Box::new(open_with(options.clone()));
-        Self { what, store, kept: Some((dir, options)) }
+        let store = open_with(options.clone());
+        Self { what, store, kept: (dir, options) }
     }
 
-    fn reopen(&mut self) {
-        if let Some((_, options)) = &self.kept {
-            self.store.close();
-            // The directory is free once no store uses it.
-            self.store = Box::new(MemoryStore::new(ACTOR));
-            self.store = Box::new(open_with(options.clone()));
-        }
+    fn reopen(self) -> Self {
+        let Self { what, store, kept } = self;
+        drop(store);
+        Self { what, store: open_with(kept.1.clone()), kept }
     }
 
     async fn commit(&self, delta: Delta) {
-        drop(commit(&*self.store, object("k"), delta).await.unwrap());
+        drop(commit(&self.store, object("k"), delta).await.unwrap());
     }
 
     /// The result of a fetch: the value and the context.
     async fn shown(&self, data_type: DataType) -> (Value, CausalContext) {
-        let mut content =
-            self.store.open_object(&object("k"), Path::root(), None, DEMAND, &mut Receipt::default()).await.unwrap();
+        let mut content = self
+            .store
+            .open_object(&object("k"), Path::root(), None, None, DEMAND, &mut Receipt::default())
+            .await
+            .unwrap();
         let mut value = ValueBuilder::new(data_type);
         let mut folder = Folder::new(data_type, &mut value);
         loop {
@@ -123,7 +123,6 @@ impl World {
             ..RowLimits::default()
         };
         let subjects = vec![
-            Subject { what: "memory", store: Box::new(MemoryStore::new(ACTOR)), kept: None },
             Subject::embedded(PACKED, packed),
             Subject::embedded(SPREAD, spread),
             Subject::embedded("spread, not swept", RowLimits { rows_swept_per_step_max: 0, ..spread }),
@@ -137,7 +136,7 @@ impl World {
         let Some(attempt) = self.play.step(step) else { return };
         let plan = attempt.operation.plan(attempt.reading.is_some());
         for subject in &self.subjects {
-            let seen = read(&*subject.store, &object("k"), &plan).await;
+            let seen = read(&subject.store, &object("k"), &plan).await;
             let result = attempt.resolve(&seen);
             assert_eq!(result, attempt.result, "{}", subject.what);
             if let Ok(delta) = result {
@@ -164,7 +163,7 @@ impl World {
                 let seen = self.play.replicas[0].select(&Selection::values());
                 self.write(object::reap(&seen, self.play.next_dot(0))).await;
             }
-            Event::Reopen => self.subjects.iter_mut().for_each(Subject::reopen),
+            Event::Reopen => self.subjects = self.subjects.drain(..).map(Subject::reopen).collect(),
         }
         self.check().await;
     }
@@ -183,7 +182,7 @@ impl World {
         let cells = self.play.replicas[0].select(&Selection::whole_object());
         let shown = (fold(self.data_type, &cells), object::context_of(&cells));
         for subject in &self.subjects {
-            assert_eq!(read_all(&*subject.store, &object("k")).await, cells, "{}", subject.what);
+            assert_eq!(read_all(&subject.store, &object("k")).await, cells, "{}", subject.what);
             assert_eq!(subject.shown(self.data_type).await, shown, "{}", subject.what);
             // The history must run in the layout that it is meant to test. The root's presence is in the header, so it
             // is not a row of its own.

@@ -175,7 +175,7 @@ fn operations() -> Vec<(&'static str, OnEngine)> {
             let dot = Dot { actor: ActorId(99), time: Time(1) };
             let cell = |element| Cell { key: CellKey { path: Path::root(), element }, dot, payload: Payload::Mark };
             let cells = vec![cell(Element::Presence), cell(Element::Member(bytes("merged")))];
-            engine.merge(&named("sets", "k"), cells, Vec::new(), &mut receipt()).await.unwrap()
+            engine.loader().load(&named("sets", "k"), &cells).await.unwrap()
         },
         "list keys": |engine| {
             let mut keys = engine.list_keys(named("plain", "").bucket, PATIENCE, 1).unwrap();

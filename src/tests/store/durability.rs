@@ -14,7 +14,7 @@ use crate::domain::cell::Path;
 use crate::domain::dot::{ActorId, Time};
 use crate::domain::selection::Selection;
 use crate::store::embedded::{Disk, EmbeddedOptions, EmbeddedStore, LogError, OpenError, SystemDisk};
-use crate::store::{Grant, Store, StoreBase};
+use crate::store::{Control, Grant, Objects, RecordStore};
 use crate::support::receipt::StoreError;
 
 use super::fixtures;
@@ -61,7 +61,7 @@ async fn a_snapshot_keeps_nobody_from_writing_however_long_it_is_read() {
         dots.push(writer.put(&object(key.to_string()), vec![], value("old")).await);
     }
     let mut snapshot = store.snapshot().await.unwrap();
-    let mut seen = vec![snapshot.next().await.unwrap().unwrap().1];
+    let mut seen = vec![snapshot.next_object().await.unwrap().unwrap().1];
     for round in 0..20 {
         for key in 0..20 {
             let permit = store.write_budget().unwrap().acquire(5_000).await;
@@ -70,7 +70,7 @@ async fn a_snapshot_keeps_nobody_from_writing_however_long_it_is_read() {
             drop(permit);
         }
     }
-    while let Some((_, content)) = snapshot.next().await.unwrap() {
+    while let Some((_, content)) = snapshot.next_object().await.unwrap() {
         seen.push(content);
     }
     assert_eq!(seen.len(), 20);

@@ -52,7 +52,7 @@ fn expiry(after_default: Duration, sweeps: bool) -> ExpiryOptions {
 }
 
 fn expire_after(age: Duration) -> PropsChange {
-    PropsChange { properties: vec![Property::Other("expire_after_ms".into(), age.as_millis().to_string())] }
+    PropsChange { properties: vec![Property::ExpireAfterMs(age.as_millis() as u64)] }
 }
 
 fn texts<'a>(names: impl IntoIterator<Item = &'a Bytes>) -> Vec<String> {
@@ -217,7 +217,7 @@ on_each_store! {
     a_put_finds_nothing_of_an_expired_object: expiry(AGE_MAX, false),
     listings_and_queries_pass_over_expired_objects: expiry(AGE_MAX, false),
     an_update_of_an_expired_data_type_starts_from_nothing: expiry(AGE_MAX, false),
-    old_contexts_and_late_merges_neither_bring_back_nor_harm: expiry(AGE_MAX, false),
+    a_context_from_before_an_expiry_removes_nothing: expiry(AGE_MAX, false),
     a_merged_state_keeps_its_age: expiry(AGE_MAX, false),
     a_bucket_goes_before_its_type_and_that_before_the_default: expiry(AGE_MAX, false),
     a_changed_property_holds_for_what_is_stored: expiry(NEVER, false),
@@ -315,16 +315,13 @@ async fn an_update_of_an_expired_data_type_starts_from_nothing(world: World) {
     }
 }
 
-async fn old_contexts_and_late_merges_neither_bring_back_nor_harm(world: World) {
+async fn a_context_from_before_an_expiry_removes_nothing(world: World) {
     let name = object("sets", "k");
     world.update(0, &name, adding(&["again", "old"]), None).await;
-    let (context, state) = (world.get(&name).await.1, world.stored(&name).await);
-    let merge = async || world.engines[1].merge(&name, state.clone(), Vec::new(), &mut Receipt::default()).await;
+    let context = world.get(&name).await.1;
     world.pass(AGE_MAX + SECOND).await;
-    merge().await.unwrap();
     assert_eq!(world.fetch(&name).await, None);
     world.update(0, &name, adding(&["again"]), None).await;
-    merge().await.unwrap();
     world.update(1, &name, remove([bytes("again")].into_iter()), Some(&context)).await;
     assert_eq!(world.fetch(&name).await, set_of(&["again"]));
 }
@@ -337,7 +334,7 @@ async fn a_merged_state_keeps_its_age(world: World) {
     // One actor counts events, as those of Riak do. The other one tells the time.
     let root = Path::root();
     let cells = vec![cell(member(&root, "x"), 1, 3), cell(presence(&root), 1, 3), cell(presence(&root), 2, written)];
-    world.engines[0].merge(&name, cells, Vec::new(), &mut Receipt::default()).await.unwrap();
+    world.engines[0].loader().load(&name, &cells).await.unwrap();
     assert_eq!(world.fetch(&name).await, set_of(&["x"]));
     world.pass(SECOND * 2).await;
     assert_eq!(world.fetch(&name).await, None);
@@ -373,7 +370,8 @@ async fn a_changed_property_holds_for_what_is_stored(world: World) {
         assert_eq!(!world.get(&name).await.0.is_empty(), is_there, "{age_max:?}");
     }
     for value in ["-1", "1.5", "\"1h\"", "null", "18446744073709551616"] {
-        let change = PropsChange { properties: vec![Property::Other("expire_after_ms".into(), value.into())] };
+        let term = crate::support::erlang::json::parse(value.as_bytes(), 1).unwrap();
+        let change = PropsChange { properties: vec![Property::from_term("expire_after_ms", term)] };
         let refused = world.engines[1].buckets().set_props(name.bucket.clone(), change).await.unwrap_err();
         assert!(refused.to_string().contains("must be a whole number of milliseconds"), "{value}: {refused}");
     }
@@ -455,7 +453,7 @@ async fn without_expiry_nothing_more_is_read() {
 
 impl World {
     async fn use_deadlines(&self, name: &ObjectName, field: &str) {
-        let properties = vec![Property::Other("expire_at_field".into(), format!("{field:?}"))];
+        let properties = vec![Property::ExpireAtField(field.into())];
         self.engines[1].buckets().set_props(name.bucket.clone(), PropsChange { properties }).await.unwrap();
     }
 

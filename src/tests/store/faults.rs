@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex};
 
 use crate::domain::delta::Delta;
 use crate::domain::selection::LiveCells;
-use crate::store::StoreBase;
 use crate::store::embedded::{Disk, EmbeddedOptions, SystemDisk};
+use crate::store::{Control, RecordStore};
 use crate::support::receipt::{FailureKind, StoreError};
 
 use super::crash_points::{History, options_at};

@@ -13,7 +13,7 @@ use crate::domain::quorum::Quorum;
 use crate::domain::selection::Selection;
 use crate::engine::{BucketType, Engine};
 use crate::store::embedded::{EmbeddedOptions, EmbeddedStore};
-use crate::store::{Store, StoreBase};
+use crate::store::{Control, RecordStore};
 
 use super::support::*;
 

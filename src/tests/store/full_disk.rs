@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::store::StoreBase;
 use crate::store::embedded::{Disk, Durability, EmbeddedOptions, SystemDisk};
+use crate::store::{Control, RecordStore};
 use crate::support::receipt::StoreError;
 use futures_util::StreamExt;
 

@@ -10,10 +10,9 @@ use crate::domain::floor::{Floor, FloorTarget};
 use crate::domain::index::{IndexEntry, IndexRange, Posting};
 use crate::domain::key::ObjectName;
 use crate::domain::object;
-use crate::domain::replica::Replica;
 use crate::domain::selection::Selection;
 use crate::store::embedded::{EmbeddedOptions, EmbeddedStore, RowLimits};
-use crate::store::memory::MemoryStore;
+use crate::tests::model::replica::Replica;
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -201,8 +200,6 @@ struct Known {
 struct World {
     options: EmbeddedOptions,
     store: Option<EmbeddedStore>,
-    /// A second store, which gets the same writes and the same queries.
-    memory: MemoryStore,
     objects: BTreeMap<ObjectName, Known>,
     time: u64,
     pending: Vec<Written>,
@@ -212,8 +209,7 @@ impl World {
     fn new(options: EmbeddedOptions) -> Self {
         let store = open_with(options.clone());
         let objects = names().into_iter().map(|name| (name, Known::default())).collect();
-        let memory = MemoryStore::new(ACTOR);
-        Self { options, store: Some(store), memory, objects, time: 0, pending: Vec::new() }
+        Self { options, store: Some(store), objects, time: 0, pending: Vec::new() }
     }
 
     fn store(&self) -> &EmbeddedStore {
@@ -230,7 +226,6 @@ impl World {
                 known.replica.forget_floors();
                 let cells = known.replica.select(&Selection::whole_object());
                 known.contexts.push(cells.all().iter().map(|cell| cell.dot).collect());
-                drop(commit(&self.memory, name.clone(), delta.clone()).await.unwrap());
                 let written = commit(self.store(), name, delta).await;
                 self.pending.push(written);
                 if wait {
@@ -356,7 +351,6 @@ impl World {
                 let expected: BTreeSet<Posting> = all.filter(|posting| range.contains(posting)).collect();
                 let expected: Vec<Posting> = expected.into_iter().collect();
                 assert_eq!(postings(self.store(), &bucket, &range, 2).await, expected);
-                assert_eq!(postings(&self.memory, &bucket, &range, 3).await, expected);
             }
         }
     }

@@ -12,10 +12,11 @@ mod fixtures;
 mod full_disk;
 mod histories;
 mod maps;
+mod parts;
 mod relaxed;
 mod replicas;
 mod servers;
-mod slow;
+pub mod slow;
 mod suites;
 pub mod support;
 

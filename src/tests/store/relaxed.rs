@@ -17,7 +17,8 @@ use crate::domain::props::{Property, PropsChange, SyncOnWrite};
 use crate::engine::atomix::{MapError, MapOptions, Maps};
 use crate::engine::{Engine, Update, WriteOptions};
 use crate::store::embedded::{Disk, Durability, EmbeddedOptions, EmbeddedStore};
-use crate::store::{Store, StoreBase};
+use crate::store::maps::MapStore;
+use crate::store::{Control, RecordStore};
 use crate::support::receipt::Receipt;
 use tempfile::TempDir;
 

@@ -6,17 +6,18 @@ use std::sync::Arc;
 
 use crate::domain::cell::Path;
 use crate::domain::context::{CausalContext, ObjectIdentity};
-use crate::domain::datatype::update::{self, Request};
+use crate::domain::datatype::update::{self, UpdateInput};
 use crate::domain::datatype::value::ValueBuilder;
 use crate::domain::datatype::{DataType, Operation};
+use crate::domain::delta::Delta;
 use crate::domain::dot::{ActorId, Dot};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::props::{Property, PropsChange};
-use crate::domain::replica::Replica;
 use crate::domain::selection::Selection;
 use crate::engine::{Engine, EngineError, Fetched, ReadOptions, Update, WriteOptions};
-use crate::store::memory::MemoryStore;
 use crate::support::receipt::Receipt;
+use crate::tests::SlowStore;
+use crate::tests::model::replica::Replica;
 use bytes::Bytes;
 use serde_json::Value as Json;
 
@@ -26,14 +27,14 @@ use crate::tests::model::recorded;
 /// A server, and for each object a model that gets the same updates.
 struct Server {
     actor: ActorId,
-    store: Arc<MemoryStore>,
+    store: Arc<SlowStore>,
     engine: Engine,
     models: BTreeMap<ObjectName, Replica>,
 }
 
 impl Server {
     async fn start(actor: ActorId) -> Self {
-        let store = Arc::new(MemoryStore::of_several(actor));
+        let store = Arc::new(SlowStore::new(actor));
         let engine = Engine::start(store.clone(), engine_options()).await.unwrap();
         Self { actor, store, engine, models: BTreeMap::new() }
     }
@@ -71,30 +72,32 @@ impl Server {
             Err(error) => panic!("{error}"),
         };
         // Every update writes the root's presence. Its time is that of the request.
-        let clock = self.store.replica(name).select(&Selection::values()).data_type_clock();
+        let clock = read(&*self.store, name, &Selection::values()).await.data_type_clock();
         let time = clock.time_of(self.actor).unwrap_or_default();
         let model = self.models.entry(name.clone()).or_default();
         let seen = model.select(&operation.plan(context.is_some()));
         // Some data types take no contexts.
         let context = context.filter(|_| operation.data_type().has_context());
         let request =
-            Request { dot: Dot { actor: self.actor, time }, assigned: time, context, hll_precision: precision };
+            UpdateInput { dot: Dot { actor: self.actor, time }, assigned: time, context, hll_precision: precision };
         let resolved = update::resolve(&operation, request, &seen, false);
         assert_eq!(resolved.is_err(), is_refused, "{operation:?}");
         resolved.iter().for_each(|delta| model.apply(delta));
         is_refused
     }
 
+    /// The store deletes floors once they cover nothing, so it gets the state that the model has merged.
     async fn merge(&mut self, name: &ObjectName, from: &Server) {
-        let (cells, floors) = from.store.replica(name).state();
-        self.engine.merge(name, cells, floors, &mut Receipt::default()).await.unwrap();
-        let other = from.models.get(name).cloned().unwrap_or_default();
-        self.models.entry(name.clone()).or_default().merge(&other);
+        let model = self.models.entry(name.clone()).or_default();
+        model.merge(&from.models.get(name).cloned().unwrap_or_default());
+        let (puts, floors) = model.state();
+        let dot = Dot { actor: self.actor, time: Default::default() };
+        self.engine.loader().merge(name, &Delta { dot, puts, floors }).await.unwrap();
     }
 
-    fn check(&self, name: &ObjectName) {
+    async fn check(&self, name: &ObjectName) {
         let model = self.models.get(name).cloned().unwrap_or_default();
-        assert_eq!(self.store.replica(name), model, "{name:?}");
+        assert_eq!(read_all(&*self.store, name).await, model.select(&Selection::whole_object()), "{name:?}");
     }
 }
 
@@ -148,7 +151,7 @@ async fn play(history: &Json, servers: &mut BTreeMap<String, Server>, last: &mut
                 assert_eq!(is_refused, step["result"] == "error", "{} step {n}", history["name"]);
             }
         }
-        server.check(&name);
+        server.check(&name).await;
         let (value, context) = server.shown(&name).await;
         if knows_value {
             assert_eq!(value, step["value"], "{} step {n}", history["name"]);
@@ -158,7 +161,7 @@ async fn play(history: &Json, servers: &mut BTreeMap<String, Server>, last: &mut
     }
     for actor in history["merge_order"].as_array().unwrap() {
         last.merge(&name, &servers[actor.as_str().unwrap()]).await;
-        last.check(&name);
+        last.check(&name).await;
     }
     if let Some(expected) = recorded::expected(history).filter(|_| has_agreeing_clocks(history)) {
         assert_eq!(last.shown(&name).await.0, expected, "{} merged", history["name"]);
@@ -185,5 +188,5 @@ async fn recorded_histories_of_several_replicas_are_played_by_engines() {
     assert!(played >= 250, "only {played} histories were played");
     // Cells of one object never get into another one.
     let empty = ObjectName { bucket: BucketName::new(None, bytes("b")), key: bytes("k") };
-    assert!(last.store.replica(&empty).select(&[Selection::Subtree(Path::root())]).all().is_empty());
+    assert!(read(&*last.store, &empty, &[Selection::Subtree(Path::root())]).await.all().is_empty());
 }

@@ -14,15 +14,17 @@ use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::object::PutCondition;
 use crate::domain::props::{Property, PropsChange};
 use crate::domain::selection::Selection;
+use crate::engine::ExpiryOptions;
 use crate::engine::{
     DeleteMode, DeleteRequest, Engine, EngineError, EngineOptions, Fetched, PutRequest, ReadOptions, Update,
     WriteOptions,
 };
-use crate::store::StoreBase;
+use crate::store::cassandra::Clock;
 use crate::store::cassandra::database::Database;
 use crate::store::cassandra::{CassandraOptions, CassandraStore};
-use crate::store::memory::MemoryStore;
+use crate::store::{Control, RecordStore};
 use crate::support::receipt::{Receipt, StoreError};
+use crate::tests::SlowStore;
 use bytes::Bytes;
 
 use super::support::*;
@@ -87,14 +89,12 @@ fn removal(items: Vec<Bytes>) -> SetOperation {
 
 impl World {
     async fn start() -> Self {
-        let options = engine_options();
-        let store = MemoryStore::of_several(ActorId(1));
-        let other = store.as_another(ActorId(2));
-        let first = Engine::start(Arc::new(store), options.clone()).await.unwrap();
+        let (cluster, clock) = cluster();
+        let (_, first) = server(&cluster, &clock, 0, DeleteMode::Keep).await;
         let change = PropsChange { properties: vec![Property::AllowMult(true)] };
         first.buckets().create_type("plain".into(), change).await.unwrap();
         first.buckets().activate_type("plain".into()).await.unwrap();
-        let second = Engine::start(Arc::new(other), options).await.unwrap();
+        let (_, second) = server(&cluster, &clock, 1, DeleteMode::Keep).await;
         Self { engines: [first, second], book: Arc::default() }
     }
 
@@ -206,7 +206,7 @@ impl World {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn two_servers_lose_no_add_and_remove_only_what_was_seen() {
     let world = World::start().await;
     let seed = std::env::var("OMBAK_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(1);
@@ -246,11 +246,28 @@ async fn two_servers_lose_no_add_and_remove_only_what_was_seen() {
     assert!(left > 100 && removed > 100, "too little was left ({left}) or removed ({removed})");
 }
 
-/// A set in a store with several writers, and the server that uses it.
-async fn server(delete_mode: DeleteMode) -> (Arc<MemoryStore>, World, ObjectName) {
-    let store = Arc::new(MemoryStore::of_several(ActorId(1)));
-    let engine = Engine::start(store.clone(), EngineOptions { delete_mode, ..engine_options() }).await.unwrap();
-    (store, World { engines: [engine.clone(), engine], book: Arc::default() }, name("sets", 0))
+fn cluster() -> (Arc<Cluster>, Arc<TestClock>) {
+    (Cluster::new(Network::Calm, 0), TestClock::new(tokio::time::Instant::now(), Duration::from_secs(1_800_000_000)))
+}
+
+async fn server(
+    cluster: &Arc<Cluster>,
+    clock: &Arc<TestClock>,
+    number: usize,
+    delete_mode: DeleteMode,
+) -> (Arc<CassandraStore>, Engine) {
+    let (link, clock) = (ServerLink::new(cluster, number, Duration::ZERO), clock.clone());
+    let options = CassandraOptions::new((number as u128 + 1) << 32);
+    let store = Arc::new(CassandraStore::open(link, clock.clone(), options).await.unwrap());
+    let wall_clock = Arc::new(move || Duration::from_micros(clock.wall().0));
+    let options =
+        EngineOptions { delete_mode, expiry: ExpiryOptions { wall_clock, ..Default::default() }, ..engine_options() };
+    (store.clone(), Engine::start(store, options).await.unwrap())
+}
+
+/// One server, and the name of a set.
+fn alone(engine: Engine) -> (World, ObjectName) {
+    (World { engines: [engine.clone(), engine], book: Arc::default() }, name("sets", 0))
 }
 
 fn add(member: &str) -> Operation {
@@ -259,7 +276,8 @@ fn add(member: &str) -> Operation {
 
 #[tokio::test]
 async fn a_server_whose_grant_has_ended_goes_on_as_another_actor() {
-    let (store, world, name) = server(DeleteMode::Keep).await;
+    let store = Arc::new(SlowStore::new(ActorId(1)));
+    let (world, name) = alone(Engine::start(store.clone(), engine_options()).await.unwrap());
     world.update(0, &name, add("a"), None).await;
     store.end_grant(ActorId(2));
     let bucket = world.engines[0].data_type_bucket(&name.bucket).unwrap();
@@ -267,7 +285,7 @@ async fn a_server_whose_grant_has_ended_goes_on_as_another_actor() {
     let refused = world.engines[0].plain_update(&name, &bucket, update, None, &mut Receipt::default()).await;
     assert!(matches!(refused, Err(EngineError::Store(StoreError::NotGranted))), "{refused:?}");
     world.update(0, &name, add("b"), None).await;
-    let clock = store.replica(&name).select(&Selection::values()).data_type_clock();
+    let clock = read(&*store, &name, &Selection::values()).await.data_type_clock();
     let [(ActorId(1), first), (ActorId(2), second)] = *clock.entries() else { panic!("{clock:?}") };
     assert!(first < second);
     let reading = world.read(0, &name).await;
@@ -281,8 +299,10 @@ async fn a_server_whose_grant_has_ended_goes_on_as_another_actor() {
 #[tokio::test(start_paused = true)]
 async fn a_tombstone_beside_a_set_is_shown_to_nobody_and_reaped() {
     let delay = Duration::from_secs(3);
-    let (store, world, name) = server(DeleteMode::After(delay)).await;
-    let tombstones = || store.replica(&name).select(&[Selection::Siblings]).siblings().count();
+    let (cluster, clock) = cluster();
+    let (store, engine) = server(&cluster, &clock, 0, DeleteMode::After(delay)).await;
+    let (world, name) = alone(engine);
+    let tombstones = async || read(&*store, &name, &[Selection::Siblings]).await.siblings().count();
     world.update(0, &name, add("a"), None).await;
     let stale = world.read(0, &name).await.context;
     world.update(0, &name, add("b"), None).await;
@@ -294,11 +314,11 @@ async fn a_tombstone_beside_a_set_is_shown_to_nobody_and_reaped() {
     };
     world.engines[0].plain_delete(&name, delete, &mut Receipt::default()).await.unwrap();
     world.update(0, &name, add("c"), None).await;
-    assert_eq!(tombstones(), 1);
+    assert_eq!(tombstones().await, 1);
     let view = world.engines[0].get(&name, ReadOptions::default(), None, &mut Receipt::default()).await.unwrap();
     assert!(view.siblings.is_empty() && view.typed.is_some());
     tokio::time::sleep(delay * 2).await;
-    assert_eq!(tombstones(), 0);
+    assert_eq!(tombstones().await, 0);
     assert_eq!(world.read(0, &name).await.items, BTreeSet::from(["a", "b", "c"].map(bytes)));
 }
 
@@ -310,7 +330,7 @@ async fn a_server_without_a_connection_knows_that_its_records_may_be_old() {
     let store = CassandraStore::open(link.clone(), clock, CassandraOptions::new(1)).await.unwrap();
     let knows_after = async |seconds| {
         tokio::time::sleep(Duration::from_secs(seconds)).await;
-        store.knows_records()
+        store.mode().knows_records()
     };
     assert!(knows_after(60).await);
     link.stop(Duration::from_secs(30));
@@ -321,5 +341,5 @@ async fn a_server_without_a_connection_knows_that_its_records_may_be_old() {
     link.put_record(0, 1, &bytes("r"), None).await.unwrap();
     assert!(!knows_after(12).await);
     store.records().await.unwrap();
-    assert!(store.knows_records());
+    assert!(store.mode().knows_records());
 }

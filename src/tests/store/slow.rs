@@ -1,37 +1,54 @@
 //! A store that waits in every operation, like a store on a network.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::{self, Thread};
 
+use bytes::Bytes;
+use tempfile::TempDir;
+use tokio::sync::{Mutex, OwnedMutexGuard, watch};
+use tokio::task::{unconstrained, yield_now};
+
+use super::support::{open_with, options};
 use crate::domain::atomix::{Change, KeyPage, MapEntry, MapKey, PageLimits, Partition};
 use crate::domain::cell::{Cell, CellKey, Path};
 use crate::domain::context::CausalContext;
 use crate::domain::delta::Delta;
 use crate::domain::dot::{ActorId, Time};
+use crate::domain::expiry::{Expiry, Lifetime};
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::selection::Selection;
+use crate::store::change_log::ChangeLog;
+use crate::store::embedded::{Durability, EmbeddedOptions, EmbeddedStore, RowLimits};
+use crate::store::expiry_queue::ExpiryQueue;
 use crate::store::maps::{MapDelta, MapStore, PartitionState, Tombstone};
-use crate::store::memory::MemoryStore;
+use crate::store::used_keys::UsedKeys;
 use crate::store::write_budget::WriteBudget;
 use crate::store::{
-    CellPages, Demand, Grant, ObjectState, OpenObject, Records, Resolve, Seen, Snapshot, Store, StoreBase, StoreFuture,
+    CellPages, Control, DatedPosting, Demand, Fence, Grant, Mode, ObjectState, Objects, OpenObject, RecordStore,
+    Records, Resolve, Seen, Snapshot, Store, StoreFuture,
 };
 use crate::support::receipt::{Receipt, StoreError};
+use crate::support::telemetry::health::Outage;
 use crate::support::telemetry::measure::{DurableCounts, Measure};
-use bytes::Bytes;
-use tokio::sync::{Mutex, OwnedMutexGuard, watch};
-use tokio::task::yield_now;
 
 /// The budget for all writes together, in bytes.
 pub const WRITE_BUDGET_BYTES: usize = 64 * 1024 * 1024;
 
-/// A store that suspends before and after each operation. A write runs in a task of its own. So it is
-/// completed even if nobody waits for it.
-pub struct SlowStore<S = MemoryStore> {
-    store: Arc<S>,
+/// An embedded store in a temporary directory, which suspends before and after each operation. A write runs in its own
+/// task, so it completes even if nobody waits for it.
+///
+/// The test's thread blocks while the store's threads work. So tests are deterministic, and can pause the clock.
+pub struct SlowStore {
+    store: Arc<EmbeddedStore>,
     budget: WriteBudget,
     /// It is locked from the read that a write is based on until the write is made.
     writing: Arc<Mutex<()>>,
+    /// The actor that replaces the store's own after [`end_grant`](Self::end_grant).
+    successor: std::sync::OnceLock<ActorId>,
+    _dir: TempDir,
 }
 
 /// Does something, and waits before and after it.
@@ -39,22 +56,45 @@ macro_rules! slowly {
     ($done:expr) => {
         Box::pin(async move {
             yield_now().await;
-            let done = $done.await;
+            let done = block_on($done);
             yield_now().await;
             done
         })
     };
 }
 
-impl SlowStore {
-    pub fn new(actor: ActorId) -> Self {
-        Self::over(MemoryStore::new(actor))
+fn block_on<T>(future: impl Future<Output = T>) -> T {
+    struct Unpark(Thread);
+    impl Wake for Unpark {
+        fn wake(self: Arc<Self>) {
+            self.0.unpark();
+        }
+    }
+    let (mut future, waker) = (pin!(unconstrained(future)), Waker::from(Arc::new(Unpark(thread::current()))));
+    loop {
+        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(output) => return output,
+            Poll::Pending => thread::park(),
+        }
     }
 }
 
-impl<S: Store> SlowStore<S> {
-    pub fn over(store: S) -> Self {
-        Self { store: Arc::new(store), budget: WriteBudget::new(WRITE_BUDGET_BYTES), writing: Arc::default() }
+impl SlowStore {
+    pub fn new(actor: ActorId) -> Self {
+        Self::with_rows(actor, RowLimits::default())
+    }
+
+    pub fn with_rows(new_actor: ActorId, rows: RowLimits) -> Self {
+        let _dir = tempfile::tempdir().unwrap();
+        let (durability, log_file_size_bytes) = (Durability::NoneForBenches, 1 << 20);
+        let options = EmbeddedOptions { new_actor, rows, durability, log_file_size_bytes, ..options(_dir.path()) };
+        let (store, budget) = (Arc::new(open_with(options)), WriteBudget::new(WRITE_BUDGET_BYTES));
+        Self { store, budget, writing: Arc::default(), successor: Default::default(), _dir }
+    }
+
+    /// Ends the grant. The store refuses writes until the engine uses the next grant, whose actor is `next`.
+    pub fn end_grant(&self, next: ActorId) {
+        self.successor.set(next).unwrap();
     }
 
     /// Whether nobody holds a permit.
@@ -73,13 +113,14 @@ impl<S: Store> SlowStore<S> {
         &self,
         turn: OwnedMutexGuard<()>,
         receipt: &mut Receipt,
-        write: impl for<'a> FnOnce(&'a S, &'a mut Receipt) -> StoreFuture<'a, T> + Send + 'static,
+        write: impl for<'a> FnOnce(&'a EmbeddedStore, &'a mut Receipt) -> StoreFuture<'a, T> + Send + 'static,
     ) -> Result<T, StoreError> {
         let store = self.store.clone();
         let writing = tokio::spawn(async move {
             let mut noted = Receipt::default();
             yield_now().await;
-            let written = write(&store, &mut noted).await;
+            let written = block_on(write(&store, &mut noted));
+            drop(block_on(&mut noted));
             yield_now().await;
             drop(turn);
             (written, noted)
@@ -106,7 +147,50 @@ impl CellPages for SlowPages {
     }
 }
 
-impl<S: Store> StoreBase for SlowStore<S> {
+impl Store for SlowStore {
+    fn used_keys(&self) -> &dyn UsedKeys {
+        self.store.used_keys()
+    }
+
+    fn change_log(&self) -> &dyn ChangeLog {
+        self.store.change_log()
+    }
+
+    fn expiry_queue(&self) -> &dyn ExpiryQueue {
+        self.store.expiry_queue()
+    }
+}
+
+impl Control for SlowStore {
+    fn mode(&self) -> Mode<'_> {
+        self.store.mode()
+    }
+
+    fn fence(&self) -> &Fence {
+        self.store.fence()
+    }
+
+    fn grant(&self, needed: Time) -> Result<Grant, StoreError> {
+        let grant = self.store.grant(needed)?;
+        Ok(Grant { actor: self.successor.get().copied().unwrap_or(grant.actor), ..grant })
+    }
+
+    fn replace_actor(&self, now: Time) -> Result<(), StoreError> {
+        self.store.replace_actor(now)
+    }
+
+    fn has_right_time(&self) -> bool {
+        self.store.has_right_time()
+    }
+
+    fn hasten_sync(&self) {
+        self.store.hasten_sync();
+    }
+
+    fn outage(&self) -> Option<Outage> {
+        self.store.outage()
+    }
+
     fn identity(&self) -> u64 {
         self.store.identity()
     }
@@ -119,10 +203,6 @@ impl<S: Store> StoreBase for SlowStore<S> {
         self.store.failure()
     }
 
-    fn problem(&self) -> Option<String> {
-        self.store.problem()
-    }
-
     fn durable_counts(&self) -> DurableCounts {
         self.store.durable_counts()
     }
@@ -131,6 +211,12 @@ impl<S: Store> StoreBase for SlowStore<S> {
         self.store.measures()
     }
 
+    fn close(&self) {
+        self.store.close();
+    }
+}
+
+impl RecordStore for SlowStore {
     fn records(&self) -> StoreFuture<'_, Records> {
         slowly!(self.store.records())
     }
@@ -148,18 +234,22 @@ impl<S: Store> StoreBase for SlowStore<S> {
         })
     }
 
-    fn record_changes(&self) -> Option<watch::Receiver<u64>> {
+    fn record_changes(&self) -> watch::Receiver<u64> {
         self.store.record_changes()
-    }
-
-    fn close(&self) {
-        self.store.close();
     }
 }
 
-impl<S: Store> Store for SlowStore<S> {
-    fn grant(&self, needed: Time) -> Result<Grant, StoreError> {
-        self.store.grant(needed)
+impl Objects for SlowStore {
+    fn lifetimes<'a>(
+        &'a self,
+        bucket: &BucketName,
+        keys: &mut dyn Iterator<Item = &[u8]>,
+        expiry: &'a Expiry,
+        demand: Demand,
+        receipt: &'a mut Receipt,
+    ) -> StoreFuture<'a, Vec<Option<Lifetime>>> {
+        let reading = self.store.lifetimes(bucket, keys, expiry, demand, receipt);
+        slowly!(reading)
     }
 
     fn read<'a>(
@@ -169,7 +259,7 @@ impl<S: Store> Store for SlowStore<S> {
         demand: Demand,
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, Seen> {
-        slowly!(self.store.read(name, selections, demand, receipt))
+        slowly!(Objects::read(&*self.store, name, selections, demand, receipt))
     }
 
     fn open_object<'a>(
@@ -177,17 +267,19 @@ impl<S: Store> Store for SlowStore<S> {
         name: &'a ObjectName,
         path: Path,
         from: Option<CellKey>,
+        register: Option<&'a CellKey>,
         demand: Demand,
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, OpenObject> {
         slowly!(async {
-            let content = self.store.open_object(name, path, from, demand, receipt).await?;
+            let content = self.store.open_object(name, path, from, register, demand, receipt).await?;
             Ok(OpenObject { pages: Box::new(SlowPages(content.pages)), ..content })
         })
     }
 
     fn snapshot(&self) -> StoreFuture<'_, Box<dyn Snapshot>> {
-        slowly!(self.store.snapshot())
+        // A snapshot needs the timers of the runtime, so this thread must not block.
+        self.store.snapshot()
     }
 
     fn inspect<'a>(
@@ -224,6 +316,9 @@ impl<S: Store> Store for SlowStore<S> {
             let turn = self.turn().await;
             let seen = self.read(name, &selections, demand, receipt).await?;
             let Some(delta) = resolve(seen.cells) else { return Ok(()) };
+            if self.successor.get().is_some_and(|successor| *successor != delta.dot.actor) {
+                return Err(StoreError::NotGranted);
+            }
             let name = name.clone();
             self.carry_out(turn, receipt, move |store, receipt| store.commit(name, delta, demand, receipt)).await
         })
@@ -256,12 +351,16 @@ impl<S: Store> Store for SlowStore<S> {
         after: Option<&'a Posting>,
         limit: usize,
         receipt: &'a mut Receipt,
-    ) -> StoreFuture<'a, Vec<Posting>> {
+    ) -> StoreFuture<'a, Vec<DatedPosting>> {
         slowly!(self.store.postings(bucket, range, after, limit, receipt))
     }
 }
 
 impl MapStore for SlowStore {
+    fn answers_before_sync(&self) -> bool {
+        self.store.answers_before_sync()
+    }
+
     fn map_partitions<'a>(&'a self, receipt: &'a mut Receipt) -> StoreFuture<'a, Vec<PartitionState>> {
         slowly!(self.store.map_partitions(receipt))
     }

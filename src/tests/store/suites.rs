@@ -13,13 +13,6 @@ pub const MANY_WRITES: usize = 5_000;
 /// Makes a test of each function for each store.
 macro_rules! suite {
     ($($name:ident)*) => {
-        mod memory {
-            $(#[tokio::test]
-            async fn $name() {
-                super::$name(&crate::store::memory::MemoryStore::new(super::ACTOR)).await;
-            })*
-        }
-
         // This store waits in each call.
         mod slow {
             $(#[tokio::test]

@@ -272,7 +272,7 @@ pub async fn open_object(
     path: &Path,
     from: Option<CellKey>,
 ) -> store::OpenObject {
-    store.open_object(name, path.clone(), from, DEMAND, &mut Receipt::default()).await.unwrap()
+    store.open_object(name, path.clone(), from, None, DEMAND, &mut Receipt::default()).await.unwrap()
 }
 
 /// The keys of the cells on the remaining pages.
@@ -372,7 +372,7 @@ pub async fn postings(store: &dyn Store, bucket: &BucketName, range: &IndexRange
         let found = store.postings(bucket, range, all.last(), page, &mut Receipt::default()).await.unwrap();
         assert!(found.len() <= page);
         let done = found.len() < page;
-        all.extend(found);
+        all.extend(found.into_iter().map(|(posting, _)| posting));
         if done {
             assert!(all.is_sorted_by(|a, b| a < b), "out of order, or twice");
             return all;

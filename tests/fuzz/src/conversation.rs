@@ -1,5 +1,6 @@
-//! Runs the service with a store in memory. Clients send it requests, and check the form of every reply.
+//! Runs the service with a temporary store. Clients send it requests, and check the form of every reply.
 
+use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +21,8 @@ use ombak::internals::security::{
     Algorithm, Audit, Directory, LoginLimits, Logins, Names, PasswordHash, RoleChange, Security, Source,
 };
 use ombak::internals::service::{Answer, ClientState, Service, ServiceOptions};
-use ombak::internals::store::memory::MemoryStore;
+use ombak::internals::store::embedded::{Durability, EmbeddedOptions, EmbeddedStore};
+use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
@@ -30,6 +32,31 @@ use tokio_util::sync::CancellationToken;
 const FRAMES_MAX: usize = 100_000;
 /// An answer must come within this time. The clock is paused, so this takes no real time.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10 * 24 * 60 * 60);
+
+thread_local! {
+    /// The store of the current execution.
+    static STORE: RefCell<Option<(Arc<EmbeddedStore>, TempDir)>> = const { RefCell::new(None) };
+}
+
+/// Replaces the previous store with an empty one.
+fn open_store() -> Arc<EmbeddedStore> {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let options = EmbeddedOptions {
+        durability: Durability::NoneForBenches,
+        log_file_size_bytes: 64 * 1024,
+        ..EmbeddedOptions::new(dir.path().join("data"), ActorId(1))
+    };
+    let store = Arc::new(EmbeddedStore::open(options).expect("the directory is new"));
+    STORE.set(Some((store.clone(), dir)));
+    store
+}
+
+/// Keeps the paused clock from advancing while the store's own threads work.
+fn wait_for_store() {
+    while STORE.with_borrow(|store| store.as_ref().is_some_and(|(store, _)| store.has_unsynced_writes())) {
+        std::thread::yield_now();
+    }
+}
 
 /// Runs a conversation with a new service. When the conversation ends, so do all its tasks.
 pub fn converse<C: AsyncFnOnce(Clients)>(conversation: C) {
@@ -47,11 +74,10 @@ pub fn paused(work: impl Future<Output = ()>) {
 /// A service whose clients must log in. The user `bob` has the password `secret` and no permissions.
 ///
 /// # Panics
-/// Never, because a store in memory does not fail.
+/// Never, because a new store does not fail.
 pub async fn guarded_service() -> Service {
-    let store = Arc::new(MemoryStore::new(ActorId(1)));
-    let engine =
-        Engine::start(store.clone(), engine_options()).await.expect("a store in memory has nothing to fail on");
+    let store = open_store();
+    let engine = Engine::start(store.clone(), engine_options()).await.expect("the store is new");
     let security =
         Security::load(store, Algorithm::Pbkdf2 { iterations: 1 }, ombak::internals::security::TlsSupport::Mutual)
             .await
@@ -80,7 +106,11 @@ fn client() -> ClientState {
 /// # Panics
 /// Never, because the runtime needs nothing from the system.
 pub fn runtime() -> Runtime {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .start_paused(true)
+        .on_thread_park(wait_for_store)
+        .build();
     runtime.expect("a runtime without I/O")
 }
 
@@ -91,10 +121,10 @@ pub struct Clients {
     seen: Vec<Bytes>,
 }
 
-/// An engine with a store in memory, and with several bucket types.
+/// An engine with a temporary store, and with several bucket types.
 async fn engine() -> Engine {
-    let engine = Engine::start(Arc::new(MemoryStore::new(ActorId(1))), engine_options()).await;
-    let engine = engine.expect("a store in memory has nothing to fail on");
+    let engine = Engine::start(open_store(), engine_options()).await;
+    let engine = engine.expect("the store is new");
     let single = [Property::AllowMult(false), Property::LastWriteWins(true), Property::DvvEnabled(false)];
     let types: [(&'static str, &[Property]); 3] =
         [("plain", &[]), ("lww", &single), ("wo", &[Property::WriteOnce(true)])];

@@ -130,6 +130,6 @@ fn a_server_of_an_earlier_release_cannot_ignore_only_missing() {
         request
     });
     let output = site.command("old").args(["import", "jsonl", "--only-missing", "-"]).output().unwrap();
-    expect_refusal(output, "does not support --only-missing");
+    expect_refusal(output, "runs a release before 0.6.0");
     assert_ne!(old_server.join().unwrap()["body"]["request"], "import_jsonl");
 }

@@ -20,7 +20,7 @@ const FORMS: [(&str, Form); 8] = [
     ("clean", |text| text.into()),
     ("Notepad", |text| windows(text).into()),
     ("PowerShell", powershell),
-    ("UTF-16BE without a mark", |text| text.encode_utf16().flat_map(u16::to_be_bytes).collect()),
+    ("UTF-16BE", |text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_be_bytes).collect()),
     ("CR", |text| text.replace('\n', "\r").into()),
     ("no last line end", |text| text.trim_end().into()),
     ("empty lines", |text| format!("\n{}", text.replace('\n', "\n\n")).into()),

@@ -5,8 +5,8 @@ use std::num::NonZeroU32;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use crate::in_process::temporary_store;
 use ombak::internals::domain::atomix::{Condition, MapKey, MapName, Partitions};
-use ombak::internals::domain::dot::ActorId;
 use ombak::internals::engine::atomix::{MapOptions, Maps};
 use ombak::internals::grpc::generated::atomix::pb::headers::ResponseHeader;
 use ombak::internals::grpc::generated::atomix::pb::map::map_service_server::{MapService, MapServiceServer};
@@ -14,8 +14,8 @@ use ombak::internals::grpc::generated::atomix::pb::map::*;
 use ombak::internals::grpc::{FeedLogin, FeedOptions, FeedPhase, FeedProgress, GrpcOptions, GrpcServer, Tell, feed};
 use ombak::internals::net::{Listener, Protocol};
 use ombak::internals::receipt::Receipt;
-use ombak::internals::store::StoreBase;
-use ombak::internals::store::memory::MemoryStore;
+use ombak::internals::store::Control;
+use ombak::internals::store::embedded::EmbeddedStore;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
@@ -28,8 +28,8 @@ use tonic_health::pb::health_client::HealthClient;
 use crate::grpc_client::*;
 use crate::support::reserved_address;
 
-async fn maps() -> (Arc<MemoryStore>, Maps) {
-    let store = Arc::new(MemoryStore::new(ActorId(1)));
+async fn maps() -> (Arc<EmbeddedStore>, Maps) {
+    let store = temporary_store();
     let options = MapOptions {
         partitions: Partitions::new(NonZeroU32::new(PARTITIONS).unwrap()),
         protocols: vec![],

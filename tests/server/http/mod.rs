@@ -407,10 +407,10 @@ fn a_connection_may_begin_with_http_2() {
 }
 
 #[test]
-fn status_shows_the_door() {
+fn status_shows_the_listener() {
     let server = Server::start();
-    let door = format!("serves Riak's HTTP API on {}\n", server.http.unwrap());
-    assert!(server.printed(&["status"]).contains(&door));
+    let line = format!("serves Riak's HTTP API on {}\n", server.http.unwrap());
+    assert!(server.printed(&["status"]).contains(&line));
     let server = Server::start_with(&[("OMBAK_HTTP_LISTEN", "off")]);
     assert!(server.http.is_none() && !server.printed(&["status"]).contains("HTTP"));
 }

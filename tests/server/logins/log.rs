@@ -37,8 +37,8 @@ fn failed_handshakes_are_logged_with_address_and_reason() {
     expect_line(server, &["did not start with a TLS handshake"]);
     assert!(server.log().matches("did not start with a TLS handshake").count() <= 10);
     assert_eq!((http_get(server.http.unwrap(), "/ping", &[]).0, server.connect().call(1, b"").0), (426, 0));
-    for door in ["\"http\"", "\"pbc\""] {
-        expect_line(server, &[door, "logins need TLS"]);
+    for protocol in ["\"http\"", "\"pbc\""] {
+        expect_line(server, &[protocol, "logins need TLS"]);
     }
 }
 

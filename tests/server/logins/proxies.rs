@@ -58,8 +58,8 @@ fn a_trusted_proxy_must_send_the_proxy_protocol_on_the_listeners_that_have_it() 
     connection.send(HEADER.as_bytes());
     connection.expect_alive();
     assert!(until_closed(server.report.unwrap(), &request()).contains(" 200 "));
-    for door in ["\"pbc\"", "\"http\""] {
-        expect_line(&server, &[door, "peer=\"203.0.113.9:4711\""]);
+    for protocol in ["\"pbc\"", "\"http\""] {
+        expect_line(&server, &[protocol, "peer=\"203.0.113.9:4711\""]);
     }
     assert!(!server.log().contains("refused"));
     assert_eq!(until_closed(server.address, b"\0\0\0\x01\x01"), "");

@@ -181,7 +181,7 @@ async fn control_requests_to_a_paused_server_time_out_and_have_no_effect() {
     assert!(!server.printed(&["bucket-type", "list"]).contains("late"));
 }
 
-/// The commands of 0.5.0 send their request without a probe.
+/// The request is sent without a probe, as if the server had stalled just after the probe.
 #[test]
 fn an_abandoned_stop_has_no_effect() {
     let server = paused_server();

@@ -48,7 +48,16 @@ pub async fn serve_control(server: &InProcess, maps: Maps) {
     let node_name = "n".into();
     let maps = Some(MapAdmin { maps, standbys: Box::new(NoStandbys) });
     let (engine, started) = (server.engine.clone(), Instant::now());
-    let admin = Admin { engine, maps, security, node_name, started, listeners: Vec::new(), report: Report::default() };
+    let admin = Admin {
+        engine,
+        maps,
+        security,
+        node_name,
+        started,
+        listeners: Vec::new(),
+        report: Report::default(),
+        test_key: None.into(),
+    };
     let control = ControlServer::bind(&server.data_dir()).unwrap();
     tokio::spawn(control.serve(Arc::new(admin), CancellationToken::new()));
 }

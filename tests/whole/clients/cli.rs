@@ -1,13 +1,13 @@
 //! The commands for data as a client.
 
-use super::{Client, Door, Outcome, fits_json, json};
+use super::{Client, Interface, Outcome, fits_json, json};
 use crate::ledger::Ledger;
 use crate::model::{Key, Shape, Value, Write, term_of};
 use crate::program::Place;
 
 struct Cli(Place);
 
-pub const DOOR: Door = Door { connect: |place| Ok(Box::new(Cli(place.clone()))), carries: fits_json };
+pub const INTERFACE: Interface = Interface { connect: |place| Ok(Box::new(Cli(place.clone()))), carries: fits_json };
 
 impl Cli {
     /// Runs a command on the map of the client for gRPC.

@@ -64,7 +64,7 @@ pub trait Client: Send {
 pub type Connect = fn(&Place) -> Outcome<Box<dyn Client>>;
 
 /// A further front end for the writers of a round.
-pub struct Door {
+pub struct Interface {
     pub connect: Connect,
     pub carries: fn(Key) -> bool,
 }

@@ -3,13 +3,13 @@
 use std::io::Read;
 
 use super::http::{Http, JSON};
-use super::{Client, Door, Outcome, fits_json, json};
+use super::{Client, Interface, Outcome, fits_json, json};
 use crate::ledger::Ledger;
 use crate::model::{Key, Shape, Value, Write, term_of};
 
 pub struct RiakHttp<R>(pub Http<R>);
 
-pub const DOOR: Door = Door {
+pub const INTERFACE: Interface = Interface {
     connect: |place| Ok(Box::new(RiakHttp(Http::open(place)?))),
     carries: |key| match key.shape {
         Shape::Object(_) => true,

@@ -6,13 +6,13 @@ use serde_json::json;
 
 use super::http::{Http, JSON};
 use super::riak_http::bucket_path;
-use super::{Client, Door, Outcome, fits_json, json};
+use super::{Client, Interface, Outcome, fits_json, json};
 use crate::ledger::Ledger;
 use crate::model::{Key, Shape, Value, Write, term_of};
 
 pub struct V1<R>(pub Http<R>);
 
-pub const DOOR: Door = Door {
+pub const INTERFACE: Interface = Interface {
     connect: |place| Ok(Box::new(V1(Http::open(place)?))),
     carries: |key| !matches!(key.shape, Shape::Atomix(_)) && fits_json(key),
 };

@@ -63,7 +63,6 @@ impl Cluster {
         families.iter().for_each(|family| create_type(&servers, *family));
         servers.start(2).unwrap();
         let (load, mut random) = (Load::new(servers.addresses.clone()), Rng::with_seed(SETTINGS.seed));
-        load.model().has_old_servers = servers.programs[0] != ombak().get_program();
         let mut cluster = Self {
             clients: Clients::default(),
             renewing_clients: load.start(&[Family::ExpiringMaps], &mut random),

@@ -97,7 +97,6 @@ struct Write {
     status: Status,
     /// The value of [`Model::replicated_until`] when the context was requested.
     replicated_until: Instant,
-    has_old_servers: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -127,11 +126,10 @@ impl Write {
         matches!(self.operation, Add | Create | Replace | Swap)
     }
 
-    /// A map that has changed since the read is not deleted. Contexts of release 0.4.0 omit recent remote writes.
+    /// A map that has changed since the read is not deleted.
     fn must_remove(&self, shown: &Write, family: Family) -> bool {
         let read = Read { side: self.side, sent: self.sent, replicated_until: self.replicated_until };
-        family != Family::DeletedMaps
-            && (read.must_reflect(shown) || (shown.side != self.side && !self.has_old_servers))
+        family != Family::DeletedMaps && (read.must_reflect(shown) || shown.side != self.side)
     }
 }
 
@@ -140,12 +138,11 @@ pub struct Model {
     histories: BTreeMap<(Family, u64), Vec<Write>>,
     /// Both sides must have every write that was acknowledged before this time.
     pub replicated_until: Instant,
-    pub has_old_servers: bool,
 }
 
 impl Model {
     pub fn new() -> Self {
-        Self { histories: BTreeMap::new(), replicated_until: Instant::now(), has_old_servers: false }
+        Self { histories: BTreeMap::new(), replicated_until: Instant::now() }
     }
 
     pub fn keys(&self, family: Family) -> Vec<u64> {
@@ -164,16 +161,7 @@ impl Model {
     pub fn begin_write(&mut self, object: (Family, u64), operation: Operation, read: Read, shown: Content) -> usize {
         let (Read { side, replicated_until, .. }, sent, status) = (read, Instant::now(), Status::Unknown);
         let history = self.histories.entry(object).or_default();
-        history.push(Write {
-            side,
-            operation,
-            shown: shown.marks,
-            sent,
-            ended: None,
-            status,
-            replicated_until,
-            has_old_servers: self.has_old_servers,
-        });
+        history.push(Write { side, operation, shown: shown.marks, sent, ended: None, status, replicated_until });
         history.len() - 1
     }
 

@@ -27,8 +27,7 @@ fn an_earlier_release_is_upgraded_one_server_at_a_time() {
     with_datacenters(|| {
         let mut servers = Servers::new("upgrade");
         servers.programs.fill(std::path::absolute(earlier).unwrap().into());
-        // Release 0.3.0 does not enforce conditions across datacenters.
-        let mut cluster = Cluster::start(servers, &Family::UNCONDITIONAL);
+        let mut cluster = Cluster::start(servers, &super::all_families());
         let mut order = Vec::from_iter(0..SIDE_OF.len());
         cluster.random.shuffle(&mut order);
         for server in order {
@@ -37,7 +36,6 @@ fn an_earlier_release_is_upgraded_one_server_at_a_time() {
             cluster.restart(server, End::Stop);
         }
         cluster.compare();
-        cluster.load.model().has_old_servers = false;
         PARTITION.begin(&mut cluster);
         PARTITION.heal(&mut cluster);
         cluster.finish();

@@ -94,10 +94,6 @@ impl Cluster {
         (0..self.nodes.len()).filter(|&index| index != self.primary).collect()
     }
 
-    pub fn has_legacy_node(&self) -> bool {
-        self.nodes.iter().any(|node| node.program.is_legacy)
-    }
-
     pub fn accepts_write(&self, index: usize) -> bool {
         self.load.write(index, self.nodes[index].place())
     }
@@ -123,11 +119,11 @@ impl Cluster {
             return;
         }
         trace(format!("start node {index}"));
-        node.has_standby_key |= !(is_primary || (node.program.is_legacy && node.data_dir.exists()));
+        node.has_standby_key |= !is_primary;
         let mut env = [&[("OMBAK_ARCHIVE_URL", &self.archive.url[..])], extra].concat();
         if node.has_standby_key {
             env.push(("OMBAK_STANDBY_OF_ARCHIVE", &self.archive.url));
-        } else if !node.program.is_legacy {
+        } else {
             env.push(("OMBAK_ARCHIVE_RESTORE_IF_EMPTY", "true"));
         }
         let is_isolated = node.link.is_faulty();
@@ -221,11 +217,6 @@ impl Cluster {
         line.split_once(", history ").expect(line).1[..16].to_owned()
     }
 
-    /// The primary's history, if the operator has to name it because a server runs release 0.3.0.
-    pub fn legacy_history(&self) -> Option<String> {
-        self.has_legacy_node().then(|| self.primary_history())
-    }
-
     /// A machine outside the cluster, whose link has no faults.
     pub fn spare_node(&self) -> Node {
         Node::new(&self.primary().program, &self.archive)
@@ -233,10 +224,8 @@ impl Cluster {
 
     /// Restores the archive on a spare node.
     pub fn restore(&self, options: &[&str]) -> Node {
-        let (node, history) = (self.spare_node(), self.legacy_history());
-        let mut arguments = [&["restore", "--from-archive", &self.archive.url], options].concat();
-        arguments.extend(history.iter().flat_map(|history| ["--history", history]));
-        node.run(&arguments);
+        let node = self.spare_node();
+        node.run(&[&["restore", "--from-archive", &self.archive.url], options].concat());
         node
     }
 
@@ -280,7 +269,7 @@ impl Cluster {
     fn promote(&mut self, candidates: &[usize], kind: Failover) -> bool {
         trace(format!("{kind:?} failover from node {} to {candidates:?}", self.primary));
         self.observe_archive_lag();
-        let is_lossless = kind == Failover::Planned && !self.has_legacy_node();
+        let is_lossless = kind == Failover::Planned;
         let arguments = move |node: &Node| match (is_lossless, node.program.has_safe_defaults) {
             (true, false) => &["promote", "--lossless"][..],
             (false, true) => &["promote", "--accept-loss"],

@@ -49,9 +49,8 @@ pub fn run_episode(cluster: &mut Cluster, random: &mut Rng) {
         random.choice(events).unwrap()(cluster, &mut random.fork());
         let episode = &mut cluster.episode;
         episode.may_have_gap |= cluster.nodes.iter().any(|node| node.is_disk_full() && node.link.was_faulty());
-        let needs_operator = episode.has_failed_promotion || episode.may_be_side_branch;
-        // Standbys of release 0.3.0 must be rebuilt for each new history.
-        if needs_operator || episode.has_new_history && cluster.has_legacy_node() {
+        // These cases need an operator.
+        if episode.has_failed_promotion || episode.may_be_side_branch {
             break;
         }
     }
@@ -143,7 +142,7 @@ fn idle(cluster: &mut Cluster, _: &mut Rng) {
 
 fn planned_failover(cluster: &mut Cluster, random: &mut Rng) {
     // After a crash, `promote --lossless` takes a long time to fail, so most schedules restart the primary first.
-    if cluster.has_crashed_primary() && (random.u8(..4) > 0 || cluster.has_legacy_node()) {
+    if cluster.has_crashed_primary() && random.u8(..4) > 0 {
         cluster.start(cluster.primary);
     }
     if let Some(standby) = any_standby(cluster, random) {
@@ -191,7 +190,7 @@ fn move_directory(cluster: &mut Cluster, random: &mut Rng) {
 
 /// Whether a restore must succeed without options. That is not the case between a gap and the next base backup.
 fn is_restorable(cluster: &Cluster) -> bool {
-    !cluster.has_legacy_node() && !cluster.episode.may_have_gap
+    !cluster.episode.may_have_gap
 }
 
 /// Restarts a server on an empty volume, as a supervisor does after a disk failure.
@@ -225,10 +224,8 @@ fn drill(cluster: &mut Cluster, random: &mut Rng) {
     let write = || Pbc::open(copy.place())?.call(&put("default", "drill", "key", "value"));
     wait_until("the drill accepts a write", || write().map_err(|failure| failure.text));
     wait_until("the drill has archived its write", || copy.metric("lag_seconds") == Some(0.0));
-    wait_until("the drill reports that it is not the primary", || {
-        copy.program.is_legacy || copy.status().has_problem()
-    });
-    assert!(copy.program.is_legacy || !passes_writez(&copy), "a drill passes /writez");
+    wait_until("the drill reports that it is not the primary", || copy.status().has_problem());
+    assert!(!passes_writez(&copy), "a drill passes /writez");
     copy.end(any_end(random));
 }
 

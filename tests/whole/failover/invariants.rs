@@ -64,7 +64,7 @@ fn only_the_primary_accepts_writes(cluster: &Cluster) {
         let writers: Vec<_> = (0..cluster.nodes.len()).filter(|&index| cluster.accepts_write(index)).collect();
         if writers == [cluster.primary] { Ok(()) } else { Err(format!("nodes {writers:?} accept writes")) }
     });
-    for (index, node) in cluster.nodes.iter().enumerate().filter(|(_, node)| !node.program.is_legacy) {
+    for (index, node) in cluster.nodes.iter().enumerate() {
         let (status, body) = http_get(node.place().http, "/writez", &[]);
         assert_eq!(status, if index == cluster.primary { 200 } else { 503 }, "/writez of node {index}: {body}");
     }
@@ -82,7 +82,7 @@ fn losses_are_permitted_and_reported(cluster: &Cluster, writes: &BTreeSet<u64>) 
     if let Some(write) = lost.iter().find(|write| !is_in(&cluster.episode.may_be_stranded, write)) {
         panic!("a write is lost that node {} acknowledged {:.1?} ago", write.node, write.received.elapsed());
     }
-    if lost.is_empty() || cluster.has_legacy_node() {
+    if lost.is_empty() {
         return BTreeSet::new();
     }
     let stranded = lost.iter().map(|write| write.number).collect();
@@ -118,7 +118,6 @@ fn standby_converges(cluster: &mut Cluster, index: usize, writes: &BTreeSet<u64>
         cluster.start(index);
     }
     let (node, episode) = (&cluster.nodes[index], &cluster.episode);
-    let may_be_stuck = cluster.has_legacy_node() && (episode.has_new_history || episode.may_have_gap);
     let needs_rebuild = wait_until(&format!("node {index} converges to the primary"), || {
         let (own, status) = (cluster.load.writes_in(node.place()), node.status());
         let (missing, extra) = (writes.difference(&own).count(), own.difference(writes).count());
@@ -127,7 +126,7 @@ fn standby_converges(cluster: &mut Cluster, index: usize, writes: &BTreeSet<u64>
         // The first of a replacement's two PUTs leaves no number, but it creates a key.
         let has_extra_key = || !keys(&export(node)).is_subset(&keys(contents));
         match status.has_problem() {
-            true if extra > 0 || is_stranded || may_be_stuck || has_extra_key() => Ok(true),
+            true if extra > 0 || is_stranded || has_extra_key() => Ok(true),
             false if own == *writes => expect_same(&export(node), contents).map(|()| false),
             has_problem => Err(format!("{missing} missing writes, {extra} extra; reports a problem: {has_problem}")),
         }
@@ -135,9 +134,7 @@ fn standby_converges(cluster: &mut Cluster, index: usize, writes: &BTreeSet<u64>
     if needs_rebuild {
         cluster.end(index, End::Stop);
         cluster.delete_directory(index);
-        let history = cluster.legacy_history();
-        let env = history.as_deref().map(|history| ("OMBAK_STANDBY_OF_HISTORY", history));
-        cluster.start_with(index, env.as_slice());
+        cluster.start(index);
         expect_same(&export(&cluster.nodes[index]), contents).expect("a new standby equals the primary");
     } else {
         wait_until("the standby may join a read pool", || http_get(node.place().http, "/readyz?fresh", &[]).0 == 200);

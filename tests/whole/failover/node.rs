@@ -57,8 +57,6 @@ impl Archive {
 #[derive(Clone)]
 pub struct Program {
     path: OsString,
-    /// Release 0.3.0 has no history tree, `promote --lossless`, `/writez` or reports of stranded writes.
-    pub is_legacy: bool,
     /// Before 0.7.0, a promotion accepts a loss without a flag, and a standby always serves reads.
     pub has_safe_defaults: bool,
 }
@@ -69,7 +67,7 @@ impl Program {
         let help = unconfigured(&path).args(["promote", "--help"]).output().unwrap();
         assert!(help.status.success(), "{help:?}");
         let help = text(&help.stdout);
-        Self { path, is_legacy: !help.contains("--lossless"), has_safe_defaults: help.contains("--accept-loss") }
+        Self { path, has_safe_defaults: help.contains("--accept-loss") }
     }
 }
 

@@ -133,24 +133,20 @@ const KINDS: &[Kind] = &[
     },
 ];
 
-/// Releases up to 0.3.0 support only the first four kinds.
-fn kind_count() -> u64 {
-    if std::env::var_os("OMBAK_EARLIER_PROGRAM").is_some() { 4 } else { KINDS.len() as u64 }
-}
-
 pub fn write(place: &Place, number: u64) -> Outcome {
-    let (kind, rank) = (&KINDS[(number % kind_count()) as usize], number / kind_count());
+    let (kind, rank) = (&KINDS[(number % KINDS.len() as u64) as usize], number / KINDS.len() as u64);
     (kind.write)(place, &(rank / kind.writes_per_key).to_string(), rank % kind.writes_per_key)
 }
 
 /// Returns the numbers of the writes that a server contains, given how many were sent.
 pub fn read_all(place: &Place, sent: u64) -> Outcome<BTreeSet<u64>> {
     let mut numbers = BTreeSet::new();
-    for (offset, kind) in (0..kind_count()).zip(KINDS) {
-        for key in 0..=sent / kind_count() / kind.writes_per_key {
+    for (offset, kind) in (0..KINDS.len() as u64).zip(KINDS) {
+        for key in 0..=sent / KINDS.len() as u64 / kind.writes_per_key {
             // A replaced primary closes long-lived connections, so each key has its own.
             let indexes = (kind.read)(&mut Pbc::open(place)?, &key.to_string())?;
-            numbers.extend(indexes.iter().map(|index| (key * kind.writes_per_key + index) * kind_count() + offset));
+            numbers
+                .extend(indexes.iter().map(|index| (key * kind.writes_per_key + index) * KINDS.len() as u64 + offset));
         }
     }
     Ok(numbers)

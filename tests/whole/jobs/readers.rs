@@ -54,12 +54,12 @@ fn read_at_once<R: Read + Send>(
     reader: impl Fn(TcpStream, &mut Rng) -> R,
 ) -> Outcome {
     let Some((ledger, key)) = round.large_key(random) else { return Ok(()) };
-    let (door, mut clients) = (random.u8(..3), Vec::new());
+    let (interface, mut clients) = (random.u8(..3), Vec::new());
     for _ in 0..count {
         let reader = |stream| reader(stream, random);
-        clients.push(match door {
-            0 if (v1::DOOR.carries)(key) => Box::new(V1(Http::through(place, reader)?)) as Box<dyn Client>,
-            1 if (riak_http::DOOR.carries)(key) => Box::new(RiakHttp(Http::through(place, reader)?)),
+        clients.push(match interface {
+            0 if (v1::INTERFACE.carries)(key) => Box::new(V1(Http::through(place, reader)?)) as Box<dyn Client>,
+            1 if (riak_http::INTERFACE.carries)(key) => Box::new(RiakHttp(Http::through(place, reader)?)),
             _ => Box::new(Pbc::through(place, reader)?),
         });
     }

@@ -3,10 +3,11 @@
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
-use std::sync::Mutex;
 use std::time::Instant;
 
-use super::measured::{Measured, lock};
+use parking_lot::Mutex;
+
+use super::measured::Measured;
 use crate::admin::cli::CliError;
 use crate::api::pbc::client::Received;
 
@@ -23,11 +24,11 @@ pub(super) fn append(dir: &Path, bytes: u32, measured: &Mutex<Measured>) -> Resu
 fn append_to(file: &mut File, bytes: u32, measured: &Mutex<Measured>) -> io::Result<()> {
     let bytes = vec![b'x'; bytes as usize];
     let mut before = Instant::now();
-    while !lock(measured).is_over(before) {
+    while !measured.lock().is_over(before) {
         file.write_all(&bytes)?;
         file.sync_data()?;
         let after = Instant::now();
-        lock(measured).take(Received { latency: after - before, replies: 1, refused: None }, after);
+        measured.lock().take(Received { latency: after - before, replies: 1, refused: None }, after);
         before = after;
     }
     Ok(())

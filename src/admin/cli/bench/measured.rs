@@ -1,6 +1,5 @@
 //! The results of a run, and how they are printed.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
@@ -165,10 +164,6 @@ impl Measured {
 }
 
 /// Locks the measurement. All connections run on one thread, so this never waits for long.
-pub(super) fn lock(run: &Mutex<Measured>) -> MutexGuard<'_, Measured> {
-    run.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::tests::args;

@@ -13,21 +13,22 @@ mod pace;
 mod series;
 mod window;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
+use parking_lot::Mutex;
 use tokio::task::JoinError;
 
 use self::args::{Workload, check};
 use self::load::{Load, Templates};
-use self::measured::{Measured, lock};
+use self::measured::Measured;
 use self::numbers::EachOnce;
 use self::pace::{Pace, paces};
 use self::series::SeriesFile;
 use self::window::Window;
 use super::connection::Server;
-use super::{CliError, Outcome};
+use super::{CliError, CliOutcome};
 use crate::admin::config::Settings;
 use crate::api::pbc::client::{ClientError, Pipeline};
 use crate::support::telemetry::task::{Tasks, spawn_blocking};
@@ -41,7 +42,7 @@ const FILES_BESIDE_CONNECTIONS: u64 = 50;
 /// The pipeline depth while objects are stored before a run. It is large enough for requests to share fsyncs.
 const FILL_PIPELINE: u32 = 16;
 
-pub(crate) async fn run(args: &BenchArgs, settings: &Settings) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &BenchArgs, settings: &Settings) -> Result<CliOutcome, CliError> {
     check(args)?;
     let series = args.series.clone().map(SeriesFile::create).transpose()?;
     let progress = if args.json { ProgressBar::hidden() } else { progress_bar() };
@@ -61,7 +62,7 @@ pub(crate) async fn run(args: &BenchArgs, settings: &Settings) -> Result<Outcome
         measured.write_series(series)?;
     }
     let text = if args.json { format!("{:#}\n", measured.to_json(args)) } else { measured.to_text(args) };
-    Ok(Outcome { text, exit_code: measured.has_refusals().into(), ..Outcome::default() })
+    Ok(CliOutcome { text, exit_code: measured.has_refusals().into(), ..CliOutcome::default() })
 }
 
 fn progress_bar() -> ProgressBar {
@@ -81,7 +82,7 @@ async fn while_shown<T>(
         tokio::select! {
             done = &mut work => return Ok(done),
             () = tokio::time::sleep(Duration::from_millis(200)) => {
-                let run = lock(run);
+                let run = run.lock();
                 let now = Instant::now();
                 if run.is_abandoned(now) {
                     return Err(CliError::Failed { reason: "timed out waiting for responses from the server".to_owned() });
@@ -94,7 +95,7 @@ async fn while_shown<T>(
 
 /// Returns the results of a run.
 fn taken(args: &BenchArgs, run: &Mutex<Measured>) -> Measured {
-    std::mem::replace(&mut *lock(run), Measured::new(args, Window::of_requests(0)))
+    std::mem::replace(&mut *run.lock(), Measured::new(args, Window::of_requests(0)))
 }
 
 async fn load_server(args: &BenchArgs, server: &Server, progress: &ProgressBar) -> Result<Measured, CliError> {
@@ -202,7 +203,7 @@ async fn connection(
 ) -> Result<(), ClientError> {
     let mut now = Instant::now();
     loop {
-        let goes_on = !load.is_exhausted() && !lock(&run).is_over(now);
+        let goes_on = !load.is_exhausted() && !run.lock().is_over(now);
         while goes_on && pipeline.in_flight() < depth {
             let since = match &mut pace {
                 None => now,
@@ -216,7 +217,7 @@ async fn connection(
         }
         // If more requests may be in flight, the next one is sent when it is due.
         let has_room = goes_on && !load.is_exhausted() && pipeline.in_flight() < depth;
-        let resting = pace.as_ref().filter(|pace| has_room && !lock(&run).is_over(pace.next()));
+        let resting = pace.as_ref().filter(|pace| has_room && !run.lock().is_over(pace.next()));
         if pipeline.in_flight() == 0 && resting.is_none() {
             return Ok(());
         }
@@ -231,7 +232,7 @@ async fn connection(
             pace.wake(now);
         }
         while let Some(received) = pipeline.take_received(now)? {
-            lock(&run).take(received, now);
+            run.lock().take(received, now);
         }
     }
 }
@@ -292,7 +293,7 @@ mod tests {
         let run = Arc::new(Mutex::new(Measured::new(&args, window)));
         let pace = paces(args.rate, args.connections, &run).and_then(|mut paces| paces.pop());
         connection(pipeline, load, pace, args.pipeline as usize, run.clone()).await.unwrap();
-        lock(&run).to_json(&args)["requests_with_warm_up"].as_u64().unwrap()
+        run.lock().to_json(&args)["requests_with_warm_up"].as_u64().unwrap()
     }
 
     #[tokio::test]

@@ -1,12 +1,13 @@
 //! Sends requests at a steady rate.
 
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::measured::{Measured, lock};
+use super::measured::Measured;
 
 /// The schedule of a connection. Requests are due at even intervals, however long replies take. If one is due while the
 /// connection waits for a reply, its latency counts from the time at which it was due. Otherwise a server that stalls
@@ -38,7 +39,7 @@ pub(super) fn paces(rate: Option<u32>, connections: u32, run: &Arc<Mutex<Measure
 /// Wakes up the connections in turn, and all of them at the end of the run.
 fn ring(bells: &[Arc<Notify>], mut due: Instant, turn: Duration, run: &Weak<Mutex<Measured>>) {
     for bell in bells.iter().cycle() {
-        if run.upgrade().is_none_or(|run| lock(&run).is_over(due)) {
+        if run.upgrade().is_none_or(|run| run.lock().is_over(due)) {
             break;
         }
         thread::sleep(due.saturating_duration_since(Instant::now()));

@@ -3,18 +3,18 @@
 use super::requests::{frame_of, to_send};
 use super::{AMBIGUOUS, CallArgs};
 use crate::admin::cli::outcome::FAILED;
-use crate::admin::cli::{CliError, Outcome};
+use crate::admin::cli::{CliError, CliOutcome};
 use crate::admin::config::Settings;
 use crate::api::pbc::message::code::Code;
 use crate::api::pbc::message::text::AnyMessage;
 
-pub(crate) async fn call(args: &CallArgs, settings: &Settings) -> Result<Outcome, CliError> {
+pub(crate) async fn call(args: &CallArgs, settings: &Settings) -> Result<CliOutcome, CliError> {
     let (requests, layout) = (to_send(&args.message)?, &args.message.layout);
     let server = match layout.preview {
         true => args.server.preview_server(settings).await?,
         false => args.server.server(settings).await?,
     };
-    let (mut client, mut outcome) = (server.connect().await?, Outcome::default());
+    let (mut client, mut outcome) = (server.connect().await?, CliOutcome::default());
     for request in requests {
         let mut request = request?;
         if request.may_be_misread() && !server.reads_preview(settings) {

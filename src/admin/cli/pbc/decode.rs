@@ -10,13 +10,13 @@ use tokio_util::codec::Decoder;
 use super::DecodeArgs;
 use crate::admin::cli::outcome::FAILED;
 use crate::admin::cli::output::warn;
-use crate::admin::cli::{CliError, Outcome};
+use crate::admin::cli::{CliError, CliOutcome};
 use crate::api::pbc::client::FRAME_SIZE_BYTES_MAX;
 use crate::api::pbc::frame::{self, FrameCodec, HEADER_BYTES};
 use crate::api::pbc::message::text::AnyMessage;
 
 /// Prints each message when it has arrived. It goes on behind a damaged one, as long as the frames can be found.
-pub(crate) fn decode(args: &DecodeArgs) -> Result<Outcome, CliError> {
+pub(crate) fn decode(args: &DecodeArgs) -> Result<CliOutcome, CliError> {
     let DecodeArgs { file, layout, output, show_passwords } = args;
     let file = file.as_deref().filter(|file| *file != Path::new("-"));
     let unreadable = |cause: io::Error| match file {
@@ -29,7 +29,7 @@ pub(crate) fn decode(args: &DecodeArgs) -> Result<Outcome, CliError> {
     };
     let mut layout = layout.layout();
     let (mut codec, mut buffer) = (FrameCodec::new(FRAME_SIZE_BYTES_MAX), BytesMut::new());
-    let (mut offset, mut outcome, mut arrived) = (0, Outcome::default(), vec![0; 64 * 1024]);
+    let (mut offset, mut outcome, mut arrived) = (0, CliOutcome::default(), vec![0; 64 * 1024]);
     loop {
         while let Some(frame) = codec.decode(&mut buffer).map_err(|error| damage(offset, error.to_string()))? {
             match AnyMessage::decode(frame.code, &frame.payload, layout) {

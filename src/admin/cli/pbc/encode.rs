@@ -5,9 +5,9 @@ use std::io::{self, IsTerminal};
 use super::requests::{frame_of, to_encode};
 use super::{AMBIGUOUS, MessageArgs};
 use crate::admin::cli::output::{warn, write};
-use crate::admin::cli::{CliError, Outcome};
+use crate::admin::cli::{CliError, CliOutcome};
 
-pub(crate) fn encode(args: &MessageArgs) -> Result<Outcome, CliError> {
+pub(crate) fn encode(args: &MessageArgs) -> Result<CliOutcome, CliError> {
     for message in to_encode(args)? {
         let message = message?;
         if message.may_be_misread() {
@@ -23,5 +23,5 @@ pub(crate) fn encode(args: &MessageArgs) -> Result<Outcome, CliError> {
             break;
         }
     }
-    Ok(Outcome::default())
+    Ok(CliOutcome::default())
 }

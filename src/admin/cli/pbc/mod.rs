@@ -11,7 +11,7 @@ use clap::{Args, Subcommand};
 
 use super::connection::ServerArgs;
 use super::output::write;
-use super::{CliError, Outcome};
+use super::{CliError, CliOutcome};
 use crate::api::json::value::bytes;
 use crate::api::pbc::message::map_op::MapOpLayout;
 use crate::api::pbc::message::text::{AnyMessage, describe, describe_codes};
@@ -120,8 +120,8 @@ impl OutputArgs {
     }
 }
 
-pub(crate) fn list(name: Option<&str>, layout: &LayoutArgs) -> Result<Outcome, CliError> {
+pub(crate) fn list(name: Option<&str>, layout: &LayoutArgs) -> Result<CliOutcome, CliError> {
     let text = name.map_or_else(|| Ok(describe_codes()), |name| describe(name, layout.layout()));
-    text.map(Outcome::done)
+    text.map(CliOutcome::done)
         .map_err(|error| CliError::Argument { argument: "NAME", reason: printable::line(error.to_string()) })
 }

@@ -15,7 +15,7 @@ use bytes::Bytes;
 
 use self::types::map::{StandbyProgress, StandbyRequest};
 use crate::api::riak::PropsProblem;
-use crate::domain::atomix::Refusal;
+use crate::domain::atomix::NotServing;
 use crate::engine::atomix::{MapError, Maps};
 use crate::engine::{CreateError, Engine, EngineError, InspectError, TypeError};
 use crate::group::ChangeError;
@@ -38,11 +38,13 @@ pub struct Admin {
     pub listeners: Vec<String>,
     /// The health and the metrics of the server.
     pub report: Report,
+    /// The key for self-tests, which take turns. With one key for each server, servers that share a store do not
+    /// disturb each other, and tombstones do not pile up.
+    pub test_key: tokio::sync::Mutex<Option<Bytes>>,
 }
 
 /// Carries out requests for Atomix maps.
 pub struct MapAdmin {
-    /// The maps.
     pub maps: Maps,
     /// Copies the maps to standbys.
     pub standbys: Box<dyn StandbyFeeder>,
@@ -74,8 +76,8 @@ pub(crate) enum AdminError {
     Map(#[from] MapError),
     #[error("this server's store does not support Atomix maps")]
     NoMaps,
-    #[error("{refusal}{}", match refusal { Refusal::NotPrimary(Some(address)) => format!(", which is at {address}"), _ => String::new() })]
-    Refused { refusal: Refusal },
+    #[error("{refusal}{}", match refusal { NotServing::NotPrimary(Some(address)) => format!(", which is at {address}"), _ => String::new() })]
+    Refused { refusal: NotServing },
     #[error("this server is not a member of a group: group_etcd_endpoints is not set")]
     NoGroup,
     #[error(transparent)]

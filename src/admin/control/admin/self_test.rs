@@ -1,7 +1,6 @@
 //! Writes an object, reads it, and deletes it.
 
 use bytes::Bytes;
-use tokio::sync::Mutex;
 
 use super::{Admin, AdminError};
 use crate::domain::content::Content;
@@ -14,14 +13,10 @@ use crate::support::receipt::Receipt;
 /// The bucket of the default type that holds the object.
 const BUCKET: &str = "__ombak_test__";
 
-/// Each process has one key, and its tests take turns. So servers that share a store do not disturb each other, and
-/// tombstones that are kept do not pile up.
-static KEY: Mutex<Option<Bytes>> = Mutex::const_new(None);
-
 impl Admin {
     pub(crate) async fn self_test(&self, receipt: &mut Receipt) -> Result<(), AdminError> {
         let value = Bytes::from(generate_key()?);
-        let mut key = KEY.lock().await;
+        let mut key = self.test_key.lock().await;
         let bucket = BucketName { bucket_type: DEFAULT_TYPE.into(), bucket: BUCKET.into() };
         let name = ObjectName { bucket, key: key.get_or_insert(value.clone()).clone() };
         let (read, write) = (ReadOptions::default(), WriteOptions::default());

@@ -36,16 +36,12 @@ pub enum ControlReply {
     BucketTypeUpdated,
     /// The state of a bucket type. As the reply to an activation, it shows why the type is not active.
     BucketTypeStatus {
-        /// The state.
         state: BucketTypeState,
         /// The names and values of its properties, printed as Erlang terms and sorted by name.
         props: Vec<(String, String)>,
     },
     /// All bucket types except `default`, sorted by name.
-    BucketTypeList {
-        /// The types.
-        types: Vec<BucketTypeEntry>,
-    },
+    BucketTypeList { types: Vec<BucketTypeEntry> },
     /// The change was refused.
     BucketTypeRefused {
         /// Riak's texts for the reasons, one per line.
@@ -65,25 +61,22 @@ pub enum ControlReply {
         /// The time since its start.
         uptime_ms: u64,
         /// The served protocols, each with its address.
-        #[serde(default)]
         #[serde(rename = "doors")]
         listeners: Vec<String>,
         /// The number of durable writes since its start.
-        #[serde(default)]
         writes: u64,
         /// The number of syncs of its log. Each sync makes all writes before it durable.
-        #[serde(default)]
         syncs: u64,
         /// The figures of its store. Each has a number, and a phrase that follows the number.
-        #[serde(default)]
         measures: Vec<(String, u64)>,
         /// The metrics, by their names.
-        #[serde(default)]
         metrics: serde_json::Value,
-        /// The reason why the store takes no writes until the server is restarted. It is absent if the store takes
-        /// writes.
+        /// Why the store takes no writes. It is absent if the store takes writes.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         failure: Option<String>,
+        /// Whether only a restart ends the failure.
+        #[serde(default)]
+        needs_restart: bool,
     },
     /// The state of an object.
     Inspected {
@@ -91,23 +84,13 @@ pub enum ControlReply {
         found: Inspected,
     },
     /// The value of a key, or the value that was removed. It is absent if there was no such key.
-    MapValue {
-        /// The value.
-        value: Option<MapValue>,
-    },
+    MapValue { value: Option<MapValue> },
     /// A key of a map has a new value.
-    MapPut {
-        /// Its version.
-        version: u64,
-    },
+    MapPut { version: u64 },
     /// The progress of a standby.
-    MapBackup {
-        /// The progress.
-        progress: StandbyProgress,
-    },
+    MapBackup { progress: StandbyProgress },
     /// The output of a command of `ombak security`. A long text comes in several replies.
     Security {
-        /// The text.
         text: String,
         /// Whether this is the end of the text.
         is_last: bool,
@@ -206,7 +189,7 @@ mod tests {
     use super::*;
     use crate::admin::control::ControlRequest;
 
-    /// The commands of 0.2.0 send these, and must work with a later server.
+    /// The commands of the previous release send these.
     #[test]
     fn released_requests_keep_their_bytes() {
         let lines = include_str!("../../../../tests/vectors/control_requests.jsonl").lines();

@@ -11,8 +11,8 @@ use zeroize::Zeroizing;
 use super::message::security::{MASK, PASSWORD, SecurityWords, mentions_password};
 use super::message::{ControlReply, LINE_SIZE_BYTES_MAX};
 use crate::security::{
-    Audit, Directory, Names, Network, NetworkError, Refusal, Resource, RoleChange, Security, SecurityError, Source,
-    TlsSupport,
+    Audit, Directory, Names, Network, NetworkError, RefusedChange, Resource, RoleChange, Security, SecurityError,
+    Source, TlsSupport,
 };
 use crate::support::tls::TLS_1_2_SUITES;
 
@@ -84,8 +84,8 @@ enum CommandError {
     Security(#[from] SecurityError),
 }
 
-impl From<Refusal> for CommandError {
-    fn from(refusal: Refusal) -> Self {
+impl From<RefusedChange> for CommandError {
+    fn from(refusal: RefusedChange) -> Self {
         Self::Security(refusal.into())
     }
 }
@@ -107,7 +107,7 @@ pub(super) fn refusal_without_search(words: &SecurityWords) -> Option<Printed> {
     let mut words = words.iter();
     words.next().filter(|command| *command == "grant" || *command == "revoke")?;
     let name = words.next()?.split(',').find(|name| name.starts_with("search."))?;
-    Some(Printed { is_refused: true, ..format!("{}\n", Refusal::UnknownPermission(name.to_owned())).into() })
+    Some(Printed { is_refused: true, ..format!("{}\n", RefusedChange::UnknownPermission(name.to_owned())).into() })
 }
 
 /// Carries out the commands of a file as one change, and returns their warnings. If a line is malformed or refused, or
@@ -267,8 +267,10 @@ impl Command<'_> {
         self.change(switch).await
     }
 
-    /// Changes the directory.
-    async fn change(&self, change: impl Fn(&mut Directory) -> Result<(), Refusal> + Send) -> Result<(), CommandError> {
+    async fn change(
+        &self,
+        change: impl Fn(&mut Directory) -> Result<(), RefusedChange> + Send,
+    ) -> Result<(), CommandError> {
         let audit = Audit { by: self.by.to_owned(), command: format!("{:?}", self.words) };
         Ok(self.security.change(audit, change).await?)
     }
@@ -326,14 +328,14 @@ mod tests {
     use super::*;
     use crate::domain::dot::ActorId;
     use crate::security::Algorithm;
-    use crate::store::memory::MemoryStore;
+    use crate::tests::SlowStore;
 
     fn words(words: &[&str]) -> SecurityWords {
         SecurityWords::new(words.iter().map(|word| (*word).to_owned()).collect())
     }
 
     async fn security() -> Security {
-        let store = Arc::new(MemoryStore::new(ActorId(1)));
+        let store = Arc::new(SlowStore::new(ActorId(1)));
         Security::load(store, Algorithm::Pbkdf2 { iterations: 1 }, crate::security::TlsSupport::Mutual).await.unwrap()
     }
 

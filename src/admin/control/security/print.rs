@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::table::{listed, table};
 use crate::admin::control::message::security::{MASK, mentions_password};
 use crate::domain::printable::line;
-use crate::security::{Directory, Holder, Permission, Permissions, Refusal, Resource, Role, Source, User};
+use crate::security::{Directory, Holder, Permission, Permissions, RefusedChange, Resource, Role, Source, User};
 use crate::support::erlang::print::string;
 use crate::support::tls::TLS_1_2_SUITES;
 
@@ -53,10 +53,10 @@ pub(super) fn sources(directory: &Directory) -> String {
 }
 
 /// The permissions of the user and the group with this name: inherited ones, own ones, and all together.
-pub(super) fn grants(directory: &Directory, name: &str) -> Result<String, Refusal> {
+pub(super) fn grants(directory: &Directory, name: &str) -> Result<String, RefusedChange> {
     let (name, holders) = directory.holders(name);
     if holders.is_empty() {
-        return Err(Refusal::UnknownName(name));
+        return Err(RefusedChange::UnknownName(name));
     }
     Ok(holders.into_iter().map(|holder| grants_of(directory, holder)).collect())
 }

@@ -12,9 +12,6 @@ use crate::backup::archive::{S3Options, Storage};
 use crate::store::embedded::own_files;
 
 /// The place of an archive. This makes no request.
-///
-/// # Errors
-/// The text for the user.
 pub(crate) fn storage(settings: &Settings, url: &str) -> Result<Storage, String> {
     storage_at(settings, url, &endpoint(settings))
 }

@@ -68,12 +68,12 @@ impl Connection {
         let (to, call) = (link.to(), link.call());
         let logins = Some(logins).filter(|_| !to.tls);
         refuse_plain_text(logins.as_ref())?;
-        let failed = |error: tonic::transport::Error| LinkError(in_one_line(&error));
+        let failed = |error: tonic::transport::Error| LinkError::Other(in_one_line(&error));
         let url = format!("{}://{}", if to.tls { "https" } else { "http" }, to.address);
         let endpoint = Endpoint::from_shared(url).map_err(failed)?.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true);
         let channel = if to.tls {
             // The files are read each time, since they may have been renewed.
-            let tls = TlsClient::new(files).map_err(|error| LinkError(error.to_string()))?;
+            let tls = TlsClient::new(files).map_err(|error| LinkError::Other(error.to_string()))?;
             endpoint.connect_with_connector(tls.connector()).await
         } else {
             endpoint.connect().await
@@ -143,7 +143,7 @@ impl Backup for Connection {
             while kept < count {
                 let answer = in_time(answers.message())
                     .await?
-                    .ok_or_else(|| LinkError("the replica closed the stream".to_owned()))?;
+                    .ok_or_else(|| LinkError::Other("the replica closed the stream".to_owned()))?;
                 // After an error, the next message is the reason.
                 kept += usize::from(answer.header.unwrap_or_default().status == ResponseStatus::Ok as i32);
                 if kept < count {
@@ -163,7 +163,7 @@ impl Backup for Connection {
 
 fn refuse_plain_text(logins: Option<&Logins>) -> Result<(), LinkError> {
     match logins.is_some_and(Logins::are_asked_for) {
-        true => Err(LinkError(
+        true => Err(LinkError::Other(
             "security is enabled on this server, so all group members must use TLS, but the other member has no \
              certificate"
                 .to_owned(),
@@ -179,9 +179,12 @@ fn request<T>(call: Call, message: T) -> Request<T> {
 }
 
 async fn in_time<T>(answer: impl Future<Output = Result<T, Status>>) -> Result<T, LinkError> {
-    timeout(ANSWER_TIMEOUT, answer).await.map_err(|_| LinkError("the request timed out".to_owned()))?.map_err(lost)
+    timeout(ANSWER_TIMEOUT, answer)
+        .await
+        .map_err(|_| LinkError::Other("the request timed out".to_owned()))?
+        .map_err(lost)
 }
 
 fn lost(status: Status) -> LinkError {
-    LinkError(status.message().to_owned())
+    LinkError::received(status.message())
 }

@@ -18,7 +18,7 @@ use crate::api::grpc::standby::service::to_wire;
 use crate::api::grpc::streams::{Answers, Streams};
 use crate::domain::atomix::{Partition, Partitions};
 use crate::engine::atomix::Entries;
-use crate::group::{Follower, Group, LinkError, Rejection};
+use crate::group::{Follower, Group, LinkError, RejectedCall};
 use crate::support::receipt::Receipt;
 
 /// The requests of a stream that wait for the disk or for the primary to read their answers.
@@ -147,10 +147,10 @@ impl GroupService for GroupServer {
     }
 }
 
-fn rejected(rejection: Rejection) -> Status {
+fn rejected(rejection: RejectedCall) -> Status {
     Status::failed_precondition(rejection.to_string())
 }
 
 fn failed(error: LinkError) -> Status {
-    Status::unavailable(error.0)
+    Status::unavailable(error.to_string())
 }

@@ -2,7 +2,7 @@
 
 use hyper::Method;
 
-use super::error::Refusal;
+use super::error::HttpRefusal;
 use super::fold::Fold;
 use super::route::{Route, SearchRoute};
 use crate::api::http::login::{NoLogin, log_in};
@@ -16,9 +16,7 @@ use crate::security::{Access, Logins, Permission, Place};
 enum Need<'a> {
     /// No rights. The answer tells nothing about stored data.
     Nothing,
-    /// A login.
     Login,
-    /// A permission.
     Permission(Permission, Place<'a>),
     /// More than any user has. The refusal is the same for everybody.
     More,
@@ -73,17 +71,22 @@ fn need<'a>(route: &'a Route, method: &Method) -> Need<'a> {
 ///
 /// # Errors
 /// When it may not, or sends no valid login.
-pub(super) async fn let_in(logins: &Logins, is_secure: bool, head: &Head, route: &Route) -> Result<Access, Refusal> {
+pub(super) async fn let_in(
+    logins: &Logins,
+    is_secure: bool,
+    head: &Head,
+    route: &Route,
+) -> Result<Access, HttpRefusal> {
     let need = need(route, &head.method);
     if need == Need::Nothing {
         return Ok(Access::unlimited());
     }
     if need == Need::More {
-        return Err(Refusal::Forbidden(LINKS));
+        return Err(HttpRefusal::Forbidden(LINKS));
     }
     let access = log_in(logins, is_secure, head).await.map_err(|error| match error {
-        NoLogin::Insecure => Refusal::Insecure,
-        NoLogin::Refused => Refusal::NoLogin,
+        NoLogin::Insecure => HttpRefusal::Insecure,
+        NoLogin::Refused => HttpRefusal::NoLogin,
     })?;
     if let Need::Permission(permission, place) = need {
         access.require(permission, place)?;

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use super::access;
 use super::cached::Cached;
-use super::error::Refusal;
+use super::error::HttpRefusal;
 use super::route::Route;
 use crate::api::http::exchange::Exchange;
 use crate::api::http::request::Head;
@@ -57,7 +57,7 @@ pub(super) struct Ask<'a> {
     /// The rights of the client, once its login was checked.
     access: Option<Access>,
     /// The refusal of the client, if the body must be checked before it is sent.
-    refusal: Option<Refusal>,
+    refusal: Option<HttpRefusal>,
 }
 
 impl<'a> Ask<'a> {
@@ -69,7 +69,7 @@ impl<'a> Ask<'a> {
     ///
     /// # Errors
     /// When the client may not make this request.
-    pub(super) async fn let_in(&mut self) -> Result<&Access, Refusal> {
+    pub(super) async fn let_in(&mut self) -> Result<&Access, HttpRefusal> {
         if let Some(refusal) = self.refusal.take() {
             return Err(refusal);
         }
@@ -84,7 +84,7 @@ impl<'a> Ask<'a> {
             let access = match logins {
                 _ if has_token => Access::unlimited(),
                 Some(logins) => access::let_in(logins, server.guests.is_secure, self.head, self.route).await?,
-                None if token.is_some() => return Err(Refusal::NoLogin),
+                None if token.is_some() => return Err(HttpRefusal::NoLogin),
                 None => server.admit_anonymous(self.head),
             };
             if has_token || logins.is_none() || access.user().is_some() {
@@ -104,17 +104,14 @@ impl<'a> Ask<'a> {
     ///
     /// # Errors
     /// When the body does not arrive, is too large, or does not match its checksum.
-    pub(super) async fn body(&mut self) -> Result<Bytes, Refusal> {
+    pub(super) async fn body(&mut self) -> Result<Bytes, HttpRefusal> {
         self.let_in().await?;
         self.exchange.body().await
     }
 
     /// Reads a body that Riak checks before it checks the login. If the client has no permission, a small body is still
     /// read, and the refusal follows after the check of the body. If the body is large, the refusal comes at once.
-    ///
-    /// # Errors
-    /// The errors of [`body`](Self::body).
-    pub(super) async fn body_to_check(&mut self) -> Result<Bytes, Refusal> {
+    pub(super) async fn body_to_check(&mut self) -> Result<Bytes, HttpRefusal> {
         let Err(refusal) = self.let_in().await.map(drop) else { return self.body().await };
         let Ok(bytes) = self.exchange.small_body().await else { return Err(refusal) };
         self.refusal = Some(refusal);
@@ -122,11 +119,8 @@ impl<'a> Ask<'a> {
     }
 
     /// A bucket's properties.
-    ///
-    /// # Errors
-    /// When there is no such type.
-    pub(super) fn props(&self, bucket: &BucketName) -> Result<std::sync::Arc<BucketProps>, Refusal> {
+    pub(super) fn props(&self, bucket: &BucketName) -> Result<std::sync::Arc<BucketProps>, HttpRefusal> {
         let props = self.api.engine.buckets().props(bucket);
-        props.ok_or(Refusal::Missing("There is no such bucket type.\n".into()))
+        props.ok_or(HttpRefusal::Missing("There is no such bucket type.\n".into()))
     }
 }

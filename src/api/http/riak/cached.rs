@@ -1,7 +1,9 @@
 //! A value that takes time to make. It is made again when it is old.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// The greatest age of a value.
 const NEW: Duration = Duration::from_secs(1);
@@ -16,7 +18,7 @@ type Made<T> = Option<(Instant, Arc<T>)>;
 impl<T> Cached<T> {
     /// The last value. If it is old, `make` makes a new one, and other callers wait for it.
     pub(super) fn get(&self, make: impl FnOnce() -> T) -> Arc<T> {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.0.lock();
         match &*last {
             Some((made, kept)) if made.elapsed() < NEW => kept.clone(),
             _ => {
@@ -36,7 +38,7 @@ mod tests {
     fn what_is_old_is_made_again() {
         let cached = Cached::default();
         let kept = cached.get(|| 1);
-        *cached.0.lock().unwrap() = Instant::now().checked_sub(NEW).map(|made| (made, kept));
+        *cached.0.lock() = Instant::now().checked_sub(NEW).map(|made| (made, kept));
         assert_eq!(*cached.clone().get(|| 2), 2);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use super::error::Refusal;
+use super::error::HttpRefusal;
 use super::parameter::Replicas;
 use crate::api::http::guarantees::{conditions, idempotency_key};
 use crate::api::http::request::Head;
@@ -13,22 +13,22 @@ use crate::engine::Guarantees;
 pub(super) type Found = Version;
 
 /// Checks the conditions. `found` is `None` if the resource does not exist.
-pub(super) fn check(head: &Head, found: Option<&Found>) -> Result<(), Refusal> {
+pub(super) fn check(head: &Head, found: Option<&Found>) -> Result<(), HttpRefusal> {
     conditions(head).check(found).map_err(|unmet| match unmet {
-        Unmet::Matches(version) if head.is_read() => Refusal::NotModified(version.tag),
+        Unmet::Matches(version) if head.is_read() => HttpRefusal::NotModified(version.tag),
         other => other.into(),
     })
 }
 
 /// What any write can ask for, besides conditions.
-pub(super) fn of_write(head: &Head, replicas: Replicas, names_object: bool) -> Result<Guarantees, Refusal> {
+pub(super) fn of_write(head: &Head, replicas: Replicas, names_object: bool) -> Result<Guarantees, HttpRefusal> {
     let idempotency_key =
-        idempotency_key(head, names_object).map_err(|error| Refusal::malformed(format!("{error}\n")))?;
+        idempotency_key(head, names_object).map_err(|error| HttpRefusal::malformed(format!("{error}\n")))?;
     Ok(Guarantees { idempotency_key, sync_on_write: replicas.sync_on_write, ..Guarantees::default() })
 }
 
 /// The refusal of a write.
-impl From<Unmet> for Refusal {
+impl From<Unmet> for HttpRefusal {
     fn from(unmet: Unmet) -> Self {
         match unmet {
             Unmet::Changed
@@ -60,8 +60,8 @@ mod tests {
         let found = Found { tag: Some("t".into()), modified: Some(Duration::from_millis(1_420_070_400_900)) };
         match check(&head, exists.then_some(&found)) {
             Ok(()) => 0,
-            Err(Refusal::NotModified(_)) => 304,
-            Err(Refusal::Precondition) => 412,
+            Err(HttpRefusal::NotModified(_)) => 304,
+            Err(HttpRefusal::Precondition) => 412,
             Err(other) => panic!("{other}"),
         }
     }

@@ -19,7 +19,7 @@ use hyper::{Method, StatusCode};
 
 use super::ask::Ask;
 use super::condition::{self, Found};
-use super::error::Refusal;
+use super::error::HttpRefusal;
 use super::negotiate::{Chosen, Encoding, Offer};
 use crate::api::http::request::Head;
 use crate::api::http::response::{JSON, Response};
@@ -48,12 +48,12 @@ pub(super) trait Resource: Sized + Send {
     const IS_FOUND_FIRST: bool = false;
 
     /// Reads the parameters, the headers and the body of the request.
-    fn read(&mut self, _ask: &mut Ask<'_>) -> impl Future<Output = Result<(), Refusal>> + Send {
+    fn read(&mut self, _ask: &mut Ask<'_>) -> impl Future<Output = Result<(), HttpRefusal>> + Send {
         std::future::ready(Ok(()))
     }
 
     /// Looks for the resource. `None` means that it does not exist, and that the request can still succeed.
-    fn find(&mut self, _ask: &mut Ask<'_>) -> impl Future<Output = Result<Option<Found>, Refusal>> + Send {
+    fn find(&mut self, _ask: &mut Ask<'_>) -> impl Future<Output = Result<Option<Found>, HttpRefusal>> + Send {
         std::future::ready(Ok(Some(Found::default())))
     }
 
@@ -68,20 +68,17 @@ pub(super) trait Resource: Sized + Send {
     }
 
     /// Carries out the request.
-    fn answer(self, ask: &mut Ask<'_>, chosen: &Chosen) -> impl Future<Output = Result<Response, Refusal>> + Send;
+    fn answer(self, ask: &mut Ask<'_>, chosen: &Chosen) -> impl Future<Output = Result<Response, HttpRefusal>> + Send;
 }
 
 /// Answers a request for a resource.
-///
-/// # Errors
-/// When the request is refused.
-pub(super) async fn decide<R: Resource>(mut resource: R, ask: &mut Ask<'_>) -> Result<Response, Refusal> {
+pub(super) async fn decide<R: Resource>(mut resource: R, ask: &mut Ask<'_>) -> Result<Response, HttpRefusal> {
     let head = ask.head;
     if !KNOWN.contains(&head.method) {
-        return Err(Refusal::UnknownMethod);
+        return Err(HttpRefusal::UnknownMethod);
     }
     if !R::METHODS.contains(&head.method) {
-        return Err(Refusal::Method(R::METHODS));
+        return Err(HttpRefusal::Method(R::METHODS));
     }
     resource.read(ask).await?;
     ask.let_in().await?;
@@ -95,7 +92,7 @@ pub(super) async fn decide<R: Resource>(mut resource: R, ask: &mut Ask<'_>) -> R
     if let Some(taken) = R::TAKES.filter(|_| head.method == Method::PUT || head.method == Method::POST)
         && head.media_type() != Some(taken)
     {
-        return Err(Refusal::ContentType(format!("The body must be {taken}.\n").into()));
+        return Err(HttpRefusal::ContentType(format!("The body must be {taken}.\n").into()));
     }
     let offer = resource.offer(ask);
     let chosen = offer.choose(head)?;

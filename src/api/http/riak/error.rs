@@ -34,7 +34,7 @@ use crate::support::telemetry::task::Panicked;
 
 /// The reason to refuse a request. Some of Riak's texts end with a line break.
 #[derive(Debug, Error)]
-pub(in crate::api::http) enum Refusal {
+pub(in crate::api::http) enum HttpRefusal {
     #[error("No resource exists at this path.\n")]
     NoResource,
     #[error("Unknown HTTP method.\n")]
@@ -130,7 +130,7 @@ pub(in crate::api::http) enum Refusal {
     Panicked(#[from] Panicked),
 }
 
-impl Refusal {
+impl HttpRefusal {
     pub(super) fn malformed(text: impl Into<Cow<'static, str>>) -> Self {
         Self::Malformed(text.into())
     }
@@ -152,7 +152,7 @@ impl Refusal {
     }
 }
 
-impl From<NotStarted> for Refusal {
+impl From<NotStarted> for HttpRefusal {
     fn from(error: NotStarted) -> Self {
         match error {
             NotStarted::Job(error) => error.into(),
@@ -162,7 +162,7 @@ impl From<NotStarted> for Refusal {
     }
 }
 
-impl ApiError for Refusal {
+impl ApiError for HttpRefusal {
     fn response(&self, is_applied: bool) -> Response {
         if !is_applied {
             return response(self);
@@ -184,40 +184,40 @@ impl ApiError for Refusal {
 }
 
 /// The answer for a refusal.
-fn response(refusal: &Refusal) -> Response {
+fn response(refusal: &HttpRefusal) -> Response {
     let (status, text) = match refusal {
-        Refusal::Engine(error) => engine(error),
-        Refusal::Job(error) => return job(error),
-        Refusal::JobSearch(reason) => return response::json(status(refusal), riak_json::error(reason)),
-        Refusal::Search { body, .. } => return response::text(status(refusal), body.clone()),
-        Refusal::Props(error) => return response::json(StatusCode::BAD_REQUEST, props(error)),
-        Refusal::Type(error) => return type_error(error),
-        Refusal::NoValue(data_type) => {
+        HttpRefusal::Engine(error) => engine(error),
+        HttpRefusal::Job(error) => return job(error),
+        HttpRefusal::JobSearch(reason) => return response::json(status(refusal), riak_json::error(reason)),
+        HttpRefusal::Search { body, .. } => return response::text(status(refusal), body.clone()),
+        HttpRefusal::Props(error) => return response::json(StatusCode::BAD_REQUEST, props(error)),
+        HttpRefusal::Type(error) => return type_error(error),
+        HttpRefusal::NoValue(data_type) => {
             let members = [("type", &data_type.name().into()), ("error", &refusal.to_string().into())];
             return response::json(StatusCode::NOT_FOUND, riak_json::object(members));
         }
         other => (status(other), other.to_string()),
     };
     let mut response = match refusal {
-        Refusal::NotModified(_) | Refusal::Stale => response::empty(status),
+        HttpRefusal::NotModified(_) | HttpRefusal::Stale => response::empty(status),
         _ => response::text(status, text),
     };
     let headers = response.headers_mut();
     match refusal {
-        Refusal::Method(allowed) => {
+        HttpRefusal::Method(allowed) => {
             let names: Vec<_> = allowed.iter().map(Method::as_str).collect();
             headers.extend(HeaderValue::from_str(&names.join(", ")).ok().map(|names| (ALLOW, names)));
         }
-        Refusal::NoLogin => {
+        HttpRefusal::NoLogin => {
             headers.insert("www-authenticate", HeaderValue::from_static(CHALLENGE));
         }
-        Refusal::Moved(location) => set(headers, "location", location.clone()),
-        Refusal::Quorum { media_type, .. } => match media_type {
+        HttpRefusal::Moved(location) => set(headers, "location", location.clone()),
+        HttpRefusal::Quorum { media_type, .. } => match media_type {
             Some(media_type) => set(headers, "content-type", media_type.clone()),
             None => drop(headers.remove("content-type")),
         },
-        Refusal::NotModified(Some(tag)) => response::set_tag(headers, tag),
-        Refusal::NotFound(Some(vclock)) => {
+        HttpRefusal::NotModified(Some(tag)) => response::set_tag(headers, tag),
+        HttpRefusal::NotFound(Some(vclock)) => {
             headers.insert("x-riak-deleted", HeaderValue::from_static("true"));
             set(headers, "x-riak-vclock", BASE64_STANDARD.encode(vclock));
         }
@@ -226,36 +226,38 @@ fn response(refusal: &Refusal) -> Response {
     response
 }
 
-fn status(refusal: &Refusal) -> StatusCode {
+fn status(refusal: &HttpRefusal) -> StatusCode {
     match refusal {
-        Refusal::Insecure => StatusCode::UPGRADE_REQUIRED,
-        Refusal::NoLogin => StatusCode::UNAUTHORIZED,
-        Refusal::Moved(_) => StatusCode::MOVED_PERMANENTLY,
-        Refusal::NoResource | Refusal::NotFound(_) | Refusal::NoValue(_) | Refusal::Missing(_) => StatusCode::NOT_FOUND,
-        Refusal::UnknownMethod | Refusal::Unsupported(_) => StatusCode::NOT_IMPLEMENTED,
-        Refusal::Method(_) => StatusCode::METHOD_NOT_ALLOWED,
-        Refusal::Malformed(_) | Refusal::Quorum { .. } => StatusCode::BAD_REQUEST,
-        Refusal::Http(error) => error.status(),
-        Refusal::NoAccess(NoAccess::Unknown) | Refusal::Busy(_) => StatusCode::SERVICE_UNAVAILABLE,
-        Refusal::NoAccess(_) | Refusal::Off(_) | Refusal::Forbidden(_) => StatusCode::FORBIDDEN,
-        Refusal::NotAcceptable => StatusCode::NOT_ACCEPTABLE,
-        Refusal::ContentType(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
-        Refusal::Precondition | Refusal::Stale => StatusCode::PRECONDITION_FAILED,
-        Refusal::NotModified(_) => StatusCode::NOT_MODIFIED,
-        Refusal::CounterWithoutSiblings => StatusCode::CONFLICT,
-        Refusal::Metadata(_) | Refusal::ExtractTooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
-        Refusal::Search { error, .. } => search_status(error),
-        Refusal::Props(_)
-        | Refusal::JobSearch(_)
-        | Refusal::Extract(_)
-        | Refusal::Type(_)
-        | Refusal::AnswerTooLarge
-        | Refusal::NotText(_)
-        | Refusal::TooManyHeaders
-        | Refusal::Engine(_)
-        | Refusal::Job(_)
-        | Refusal::Metrics(_)
-        | Refusal::Panicked(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        HttpRefusal::Insecure => StatusCode::UPGRADE_REQUIRED,
+        HttpRefusal::NoLogin => StatusCode::UNAUTHORIZED,
+        HttpRefusal::Moved(_) => StatusCode::MOVED_PERMANENTLY,
+        HttpRefusal::NoResource | HttpRefusal::NotFound(_) | HttpRefusal::NoValue(_) | HttpRefusal::Missing(_) => {
+            StatusCode::NOT_FOUND
+        }
+        HttpRefusal::UnknownMethod | HttpRefusal::Unsupported(_) => StatusCode::NOT_IMPLEMENTED,
+        HttpRefusal::Method(_) => StatusCode::METHOD_NOT_ALLOWED,
+        HttpRefusal::Malformed(_) | HttpRefusal::Quorum { .. } => StatusCode::BAD_REQUEST,
+        HttpRefusal::Http(error) => error.status(),
+        HttpRefusal::NoAccess(NoAccess::Unknown) | HttpRefusal::Busy(_) => StatusCode::SERVICE_UNAVAILABLE,
+        HttpRefusal::NoAccess(_) | HttpRefusal::Off(_) | HttpRefusal::Forbidden(_) => StatusCode::FORBIDDEN,
+        HttpRefusal::NotAcceptable => StatusCode::NOT_ACCEPTABLE,
+        HttpRefusal::ContentType(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+        HttpRefusal::Precondition | HttpRefusal::Stale => StatusCode::PRECONDITION_FAILED,
+        HttpRefusal::NotModified(_) => StatusCode::NOT_MODIFIED,
+        HttpRefusal::CounterWithoutSiblings => StatusCode::CONFLICT,
+        HttpRefusal::Metadata(_) | HttpRefusal::ExtractTooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+        HttpRefusal::Search { error, .. } => search_status(error),
+        HttpRefusal::Props(_)
+        | HttpRefusal::JobSearch(_)
+        | HttpRefusal::Extract(_)
+        | HttpRefusal::Type(_)
+        | HttpRefusal::AnswerTooLarge
+        | HttpRefusal::NotText(_)
+        | HttpRefusal::TooManyHeaders
+        | HttpRefusal::Engine(_)
+        | HttpRefusal::Job(_)
+        | HttpRefusal::Metrics(_)
+        | HttpRefusal::Panicked(_) => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }
 
@@ -276,7 +278,7 @@ fn engine(error: &EngineError) -> (StatusCode, String) {
     let other = |status, reason: String| (status, format!("Error:\n{reason}\n"));
     match error {
         EngineError::Quorum(QuorumError::NVal(n_val)) => {
-            (StatusCode::BAD_REQUEST, Refusal::Quorum { n_val: *n_val, media_type: None }.to_string())
+            (StatusCode::BAD_REQUEST, HttpRefusal::Quorum { n_val: *n_val, media_type: None }.to_string())
         }
         EngineError::Quorum(QuorumError::NodeConfirms { want }) => {
             (StatusCode::SERVICE_UNAVAILABLE, format!("node_confirms-value unsatisfied: 1/{want}\n"))
@@ -296,11 +298,9 @@ fn engine(error: &EngineError) -> (StatusCode, String) {
         }
         EngineError::Update(error) => other(StatusCode::INTERNAL_SERVER_ERROR, update_error(error)),
         EngineError::Index(error) => (StatusCode::BAD_REQUEST, index_entries(&error.0)),
-        EngineError::UpdateLimit(_) => (StatusCode::PAYLOAD_TOO_LARGE, format!("{error}\n")),
-        EngineError::Context(_)
-        | EngineError::TooManyActors(_)
-        | EngineError::KeyTooLarge { .. }
-        | EngineError::BucketTooLarge { .. } => (StatusCode::BAD_REQUEST, format!("{error}\n")),
+        EngineError::KeyTooLarge { .. } | EngineError::BucketTooLarge { .. } => {
+            (StatusCode::BAD_REQUEST, format!("{error}\n"))
+        }
         EngineError::Precommit(_) => (StatusCode::FORBIDDEN, format!("{error}\n")),
         EngineError::MustAllowMult => (StatusCode::FORBIDDEN, "Bucket must be allow_mult=true\n".into()),
         EngineError::NoDataType => {
@@ -315,6 +315,7 @@ fn engine(error: &EngineError) -> (StatusCode, String) {
         | EngineError::Props(_)
         | EngineError::LaterRelease { .. }
         | EngineError::Random(_) => other(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
+        _ => (status_of(error.class()), format!("{error}\n")),
     }
 }
 
@@ -329,14 +330,19 @@ fn store(error: &StoreError) -> (StatusCode, String) {
         }
         _ => riak_text(error).map_or_else(|| format!("{error}\n"), |text| format!("Error:\n{text}\n")),
     };
-    let status = match error.class() {
+    (status_of(error.class()), text)
+}
+
+fn status_of(class: ErrorClass) -> StatusCode {
+    match class {
         ErrorClass::Invalid => StatusCode::BAD_REQUEST,
+        ErrorClass::NoSuchType => StatusCode::NOT_FOUND,
         ErrorClass::KeyReused => StatusCode::UNPROCESSABLE_ENTITY,
-        ErrorClass::Conflict => StatusCode::CONFLICT,
+        ErrorClass::Conflict | ErrorClass::NotPresent => StatusCode::CONFLICT,
         ErrorClass::OverLimit => StatusCode::PAYLOAD_TOO_LARGE,
+        ErrorClass::WrongType | ErrorClass::ResponseTooLarge | ErrorClass::Fault => StatusCode::INTERNAL_SERVER_ERROR,
         ErrorClass::Unavailable | ErrorClass::Uncertain => StatusCode::SERVICE_UNAVAILABLE,
-    };
-    (status, text)
+    }
 }
 
 /// The invalid index entries, one per line.

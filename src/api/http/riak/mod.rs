@@ -20,7 +20,7 @@ use std::sync::LazyLock;
 use hyper::header::HeaderValue;
 
 use self::ask::Ask;
-use self::error::Refusal;
+use self::error::HttpRefusal;
 use self::route::Route;
 use super::api::{Api, Label};
 use super::exchange::Exchange;
@@ -50,7 +50,7 @@ const NOTHING: &str = "nothing";
 
 impl Api for RiakApi {
     type Route = Option<Route>;
-    type Error = Refusal;
+    type Error = HttpRefusal;
     const EXPOSED_HEADERS: &'static str =
         "ETag, Idempotent-Replayed, Last-Modified, Link, Location, X-Riak-Deleted, X-Riak-Vclock";
 
@@ -88,8 +88,8 @@ impl Api for RiakApi {
         route: &Option<Route>,
         exchange: Exchange<'_>,
         receipt: &mut Receipt,
-    ) -> Result<Response, Refusal> {
-        let route = route.as_ref().ok_or(Refusal::NoResource)?;
+    ) -> Result<Response, HttpRefusal> {
+        let route = route.as_ref().ok_or(HttpRefusal::NoResource)?;
         let mut ask = Ask::new(self, route, exchange, receipt);
         let answered = resource::dispatch(route.clone(), &mut ask).await;
         if answered.is_err() {

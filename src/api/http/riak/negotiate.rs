@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use super::error::Refusal;
+use super::error::HttpRefusal;
 use crate::api::http::request::Head;
 use crate::support::sorting::DynSort;
 
@@ -53,16 +53,16 @@ impl Offer {
     /// Chooses the form that the client prefers.
     ///
     /// # Errors
-    /// [`Refusal::NotAcceptable`] when the client accepts none of them.
-    pub(super) fn choose(&self, head: &Head) -> Result<Chosen, Refusal> {
+    /// [`HttpRefusal::NotAcceptable`] when the client accepts none of them.
+    pub(super) fn choose(&self, head: &Head) -> Result<Chosen, HttpRefusal> {
         let types: Vec<&str> = self.types.iter().map(String::as_str).collect();
         let media_type = match (types.first(), head.text("accept")) {
             (None, _) => "",
-            (Some(_), Some(accepted)) => media_type(&types, &accepted).ok_or(Refusal::NotAcceptable)?,
+            (Some(_), Some(accepted)) => media_type(&types, &accepted).ok_or(HttpRefusal::NotAcceptable)?,
             (Some(usual), None) => usual,
         };
         if let (Some(charset), Some(accepted)) = (&self.charset, head.text("accept-charset")) {
-            one_of(&[charset], "iso-8859-1", &accepted).ok_or(Refusal::NotAcceptable)?;
+            one_of(&[charset], "iso-8859-1", &accepted).ok_or(HttpRefusal::NotAcceptable)?;
         }
         let encodings: &[&str] = match &self.encoding {
             Encoding::Plain => return Ok(Chosen { media_type: media_type.into(), gzip: false }),
@@ -70,7 +70,7 @@ impl Offer {
             Encoding::Stored(encoding) => &[encoding],
         };
         let encoding = match head.text("accept-encoding") {
-            Some(accepted) => one_of(encodings, "identity", &accepted).ok_or(Refusal::NotAcceptable)?,
+            Some(accepted) => one_of(encodings, "identity", &accepted).ok_or(HttpRefusal::NotAcceptable)?,
             None => encodings[0],
         };
         let gzip = self.encoding == Encoding::Gzip && encoding == "gzip";

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::error::Refusal;
+use super::error::HttpRefusal;
 use crate::api::http::request::Head;
 use crate::domain::props::SyncOnWrite;
 use crate::domain::quorum::Quorum;
@@ -122,8 +122,8 @@ impl<'a> Reader<'a> {
 
     /// # Errors
     /// When any parameter was invalid.
-    pub(super) fn finish(self) -> Result<(), Refusal> {
-        if self.faults.is_empty() { Ok(()) } else { Err(Refusal::malformed(self.faults)) }
+    pub(super) fn finish(self) -> Result<(), HttpRefusal> {
+        if self.faults.is_empty() { Ok(()) } else { Err(HttpRefusal::malformed(self.faults)) }
     }
 }
 
@@ -131,11 +131,11 @@ impl<'a> Reader<'a> {
 ///
 /// # Errors
 /// When it is not a number. Each resource has its own `ending` for the text.
-pub(super) fn timeout(head: &Head, ending: &str) -> Result<Option<Duration>, Refusal> {
+pub(super) fn timeout(head: &Head, ending: &str) -> Result<Option<Duration>, HttpRefusal> {
     let Some(value) = head.parameter("timeout") else { return Ok(None) };
     match integer(value).map(u64::try_from) {
         Some(Ok(ms)) => Ok(Some(Duration::from_millis(ms))),
-        _ => Err(Refusal::malformed(format!("Bad timeout value {}{ending}", printed(value)))),
+        _ => Err(HttpRefusal::malformed(format!("Bad timeout value {}{ending}", printed(value)))),
     }
 }
 

@@ -1,7 +1,5 @@
 //! Parses the bodies of batches.
 
-use std::collections::HashMap;
-
 use bytes::Bytes;
 
 use super::call::{Shared, require, text};
@@ -13,11 +11,13 @@ use crate::api::http::guarantees::unquoted;
 use crate::api::http::problem::{Code, Problem};
 use crate::api::json::raw::Raw;
 use crate::api::json::shape::{Mismatch, raw_bytes};
-use crate::domain::idempotency::IdempotencyKey;
+use crate::domain::idempotency::{Fingerprint, IdempotencyKey};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::{Guarantees, decode_aside};
 use crate::security::{Access, Permission};
 
+/// Deeper JSON is hashed as text. This bounds the recursion, which scans the text once per level.
+const DIGEST_DEPTH_MAX: usize = 32;
 const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The members of a write that are no part of the body of its single request.
@@ -77,7 +77,7 @@ impl Target {
         if !item.members().is_some_and(|mut members| members.any(|(name, _)| name.is("key"))) {
             return Ok(Self { key: raw_bytes(item)?, bucket_type: None, bucket: None });
         }
-        let Item { target, own, body, .. } = Item::read(item, &mut HashMap::new())?;
+        let Item { target, own, body, .. } = Item::read(item)?;
         if body != "{}" || own[3..].iter().any(Option::is_some) {
             return Err("may contain only `key`, `bucket_type` and `bucket`".into());
         }
@@ -105,9 +105,6 @@ impl Target {
 /// A write of a batch.
 pub(super) struct Item<'a> {
     pub(super) target: Target,
-    /// The number of earlier writes to its key, and of all. Those with an idempotency key of their own do not count.
-    pub(super) ordinal: u32,
-    pub(super) writes: u32,
     /// The members with the names of [`OWN`].
     own: [Option<Raw<'a>>; OWN.len()],
     /// The body of its single request.
@@ -115,11 +112,11 @@ pub(super) struct Item<'a> {
     has_value: bool,
     /// Whether it has a condition, and neither a value nor an operation.
     has_only_conditions: bool,
-    pub(super) json: Raw<'a>,
+    json: Raw<'a>,
 }
 
 impl<'a> Item<'a> {
-    pub(super) fn read(item: Raw<'a>, counts: &mut HashMap<Bytes, u32>) -> Result<Self, Mismatch> {
+    pub(super) fn read(item: Raw<'a>) -> Result<Self, Mismatch> {
         let mut own = [None; OWN.len()];
         let mut twice = None;
         let mut has_value = false;
@@ -139,7 +136,7 @@ impl<'a> Item<'a> {
         if let Some(name) = twice {
             return Err(Mismatch::from("appears more than once").within(name.as_bytes()));
         }
-        let [key, bucket_type, bucket, delete, .., idempotency_key] = own;
+        let [key, bucket_type, bucket, delete, ..] = own;
         let bytes = |raw: Raw<'_>, name: &str| raw_bytes(raw).map_err(|error| error.within(name.as_bytes()));
         let optional =
             |raw: Option<Raw<'_>>, name| raw.filter(|it| !it.is_null()).map(|it| bytes(it, name)).transpose();
@@ -148,11 +145,12 @@ impl<'a> Item<'a> {
             bucket_type: optional(bucket_type, "bucket_type")?,
             bucket: optional(bucket, "bucket")?,
         };
-        let count = counts.entry(target.key.clone()).or_default();
-        let ordinal = *count;
-        *count += u32::from(idempotency_key.is_none_or(Raw::is_null));
         let has_only_conditions = has_condition && !has_change && delete.is_none();
-        Ok(Self { target, ordinal, writes: 0, own, body, has_value, has_only_conditions, json: item })
+        Ok(Self { target, own, body, has_value, has_only_conditions, json: item })
+    }
+
+    pub(super) fn digest(&self) -> u64 {
+        decode_aside(self.json.text().len(), || digest(self.json, DIGEST_DEPTH_MAX))
     }
 
     pub(super) fn has_idempotency_key(&self) -> bool {
@@ -193,4 +191,18 @@ impl<'a> Item<'a> {
         }
         Ok(guarantees)
     }
+}
+
+/// Hashes JSON, ignoring whitespace and the order of members and items. Digests are stored, so this must not change.
+fn digest(json: Raw<'_>, depth_left: usize) -> u64 {
+    let inner = |json| digest(json, depth_left - 1);
+    let (kind, sum) = if let Some(members) = json.members().filter(|_| depth_left > 0) {
+        let member = |(name, value)| Fingerprint::new().number(inner(name)).number(inner(value)).finish();
+        ("{", members.map(member).fold(0, u64::wrapping_add))
+    } else if let Some(items) = json.items().filter(|_| depth_left > 0) {
+        ("[", items.map(inner).fold(0, u64::wrapping_add))
+    } else {
+        (json.text(), 0)
+    };
+    Fingerprint::new().bytes(kind.as_bytes()).number(sum).finish()
 }

@@ -1,27 +1,23 @@
 //! Requests that name many keys. Unless they are atomic, each key is read or written as if by a request of its own.
 
-use std::collections::HashMap;
-
 use hyper::StatusCode;
-use tokio::task::consume_budget;
 
 use super::batch_items::{Item, Target, list};
 use super::batch_results::{ANSWER_BYTES_MAX, Returned, push_object, push_result};
-use super::batch_retries::{Sequence, Step};
 use super::call::{Call, Shared, require};
 use super::endpoints::READ;
 use super::transactions;
-use super::values::{TOGETHER, Values};
-use super::writes::Write;
+use super::values::Values;
+use super::writes::refusal;
 use crate::api::http::api::ApiError;
 use crate::api::http::problem::{Code, Problem};
 use crate::api::http::response::{self, Response};
-use crate::domain::idempotency::{Fingerprint, IdempotencyKey};
-use crate::domain::key::{BucketName, ObjectName};
-use crate::engine::{Guarantees, Turn, UpdatedObject, WriteRequest, decode_aside, text_elements};
+use crate::domain::key::ObjectName;
+use crate::domain::precondition::Unmet;
+use crate::engine::{
+    Batch, BatchEntry, BatchError, BatchResult, BatchWrites, Guarantees, Turn, WriteRequest, text_elements,
+};
 use crate::security::Access;
-use crate::support::join::join_all;
-use crate::support::receipt::Receipt;
 
 pub(super) async fn get(mut call: Call<'_, '_>) -> Result<Response, Problem> {
     let body = call.json_body().await?;
@@ -58,10 +54,7 @@ pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
     }
     call.engine.data_type_bucket(&call.name.bucket)?;
     let body = call.json_body().await?;
-    let mut counts = HashMap::new();
-    let (mut items, [stops_on_failure, is_atomic]) =
-        list(&body, "writes", ["stop_on_failure", "atomic"], |item| Item::read(item, &mut counts))?;
-    items.iter_mut().for_each(|item| item.writes = counts[&item.target.key]);
+    let (items, [stops_on_failure, is_atomic]) = list(&body, "writes", ["stop_on_failure", "atomic"], Item::read)?;
     call.exchange.held.note_batch_keys(items.iter().map(|item| item.target.name(&call.name.bucket)));
     if stops_on_failure && is_atomic {
         return Err(Problem::new(Code::INVALID, "a batch cannot have both `atomic` and `stop_on_failure`"));
@@ -73,60 +66,42 @@ pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
         return transactions::write(call, &items, &body).await;
     }
     let Call { api, name, parameters, guarantees, access, receipt, exchange, .. } = call;
-    let (mut json, mut rest) = (b"{\"results\":[".to_vec(), &items[..]);
-    let sequences: HashMap<_, _> = counts.into_keys().map(|key| (key, Sequence::new(stops_on_failure))).collect();
-    let mut are_all_replayed = !items.is_empty();
-    let mut guarantees = Guarantees { returns_object: parameters.returns_body, ..guarantees.clone() };
-    if let Some(key) = guarantees.idempotency_key.as_mut().filter(|_| stops_on_failure) {
-        // Otherwise, a second transfer with the same key would replay the first debit and credit another account.
-        key.batch =
-            Some(items.iter().fold(&mut Fingerprint::new(), |hash, item| hash.bytes(&item.target.key)).finish());
-    }
+    let entry = |item: &Item<'_>| BatchEntry {
+        key: item.target.key.clone(),
+        size_bytes: item.body.len(),
+        has_own_key: item.has_idempotency_key(),
+    };
+    let writes = (&Items { shared: &api.shared, access: &access, items: &items }, items.iter().map(entry).collect());
+    let guarantees = Guarantees { returns_object: parameters.returns_body, ..guarantees.clone() };
+    let mut batch = Batch::new(&api.shared.engine, &name.bucket, writes, guarantees, stops_on_failure);
 
-    let batch = Batch { shared: &api.shared, access: &access, bucket: &name.bucket };
-    if stops_on_failure && let Some((failed, problem)) = batch.find_invalid(&items, &guarantees, receipt).await {
-        exchange.held.note_failed_part(&problem, problem.severity());
-        items[..failed].iter().for_each(|item| push_skipped(&mut json, item, failed));
-        push_result(&mut json, &items[failed].target.key, false, Err(problem));
-        items[failed + 1..].iter().for_each(|item| push_skipped(&mut json, item, failed));
-        json.extend(b"]}\n");
-        return Ok(response::json(StatusCode::OK, json));
-    }
-    // An updated object holds memory until it is in the response.
-    let together_max = if parameters.returns_body || stops_on_failure { 1 } else { TOGETHER };
-    let mut has_stopped = false;
-    while !rest.is_empty() && !has_stopped {
-        // The writes of one key keep their order.
-        let is_new = |at: &usize| rest[..*at].iter().all(|earlier| earlier.target.key != rest[*at].target.key);
-        let (together, later) = rest.split_at((0..rest.len().min(together_max)).take_while(is_new).count());
-        let writes = together.iter().map(|item| batch.run(item, &guarantees, &sequences[&item.target.key]));
-        let results = join_all(writes).await;
-        for (item, (mut made, of_item)) in together.iter().zip(results) {
-            let returns_object = parameters.returns_body && made.is_ok();
-            let updated = made.as_mut().ok().and_then(Option::take);
-            if let Err(problem) = &made {
-                exchange.held.note_failed_part(problem, problem.severity());
-                has_stopped = stops_on_failure && !of_item.is_applied();
-            }
-            push_result(
-                &mut json,
-                &item.target.key,
-                of_item.is_replayed(),
-                made.map(drop).map_err(|problem| if of_item.is_applied() { problem.after_write() } else { problem }),
-            );
+    let (mut json, mut rest) = (b"{\"results\":[".to_vec(), items.iter());
+    let mut are_all_replayed = !items.is_empty();
+    while rest.len() > 0 {
+        for (result, Item { target, .. }) in batch.next(receipt).await.into_iter().zip(&mut rest) {
+            let (mut made, of_item) = match result {
+                BatchResult::Attempted(attempt) => attempt,
+                BatchResult::Skipped(failed) => {
+                    let detail = format!("this write was not attempted, because writes[{failed}] failed");
+                    push_result(&mut json, &target.key, false, Err(Problem::new(Code::SKIPPED, detail)));
+                    continue;
+                }
+            };
+            let updated = made.as_mut().ok().map(Option::take).filter(|_| parameters.returns_body);
+            let made = made.map(drop).map_err(|problem| {
+                exchange.held.note_failed_part(&problem, problem.severity());
+                if of_item.is_applied() { problem.after_write() } else { problem }
+            });
+            push_result(&mut json, &target.key, of_item.is_replayed(), made);
             are_all_replayed &= of_item.is_replayed();
-            guarantees.is_retry |= stops_on_failure && of_item.is_replayed();
             receipt.absorb(of_item);
-            if returns_object {
+            if let Some(updated) = updated {
                 let returned = updated.map_or(Returned::Current, Returned::Updated);
-                push_object(&mut json, &api.shared, (&item.target.name(&name.bucket), &parameters), returned, receipt)
-                    .await;
+                push_object(&mut json, &api.shared, (&target.name(&name.bucket), &parameters), returned, receipt).await;
             }
         }
-        rest = later;
         tokio::task::yield_now().await;
     }
-    rest.iter().for_each(|item| push_skipped(&mut json, item, items.len() - rest.len() - 1));
     if are_all_replayed {
         receipt.note_replayed();
     }
@@ -134,88 +109,48 @@ pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
     Ok(response::json(StatusCode::OK, json))
 }
 
-fn push_skipped(json: &mut Vec<u8>, item: &Item<'_>, failed: usize) {
-    let detail = format!("this write was not attempted, because writes[{failed}] failed");
-    push_result(json, &item.target.key, false, Err(Problem::new(Code::SKIPPED, detail)));
-}
-
-/// The parts of a request that the writes of its batch share.
-struct Batch<'a> {
+struct Items<'a> {
     shared: &'a Shared,
     access: &'a Access,
-    bucket: &'a BucketName,
+    items: &'a [Item<'a>],
 }
 
-impl Batch<'_> {
-    /// Makes a write, as a part of `sequence` if the write uses the idempotency key of the batch.
-    async fn run(
-        &self,
-        item: &Item<'_>,
-        of_batch: &Guarantees,
-        sequence: &Sequence,
-    ) -> (Result<Option<UpdatedObject>, Problem>, Receipt) {
-        let name = &ObjectName { bucket: self.bucket.clone(), key: item.target.key.clone() };
-        let attempt = |idempotency_key| async move {
-            let mut receipt = Receipt::default();
-            let made = async {
-                let (write, guarantees) = self.plan(item, name, &Guarantees { idempotency_key, ..of_batch.clone() })?;
-                write.make(self.shared, self.access, name, item.body.as_bytes(), (guarantees, None), &mut receipt).await
-            };
-            (made.await, receipt)
-        };
-        let Some(key) = shared_key(item, of_batch) else { return attempt(None).await };
-        let step = Step { name, key, json: item.json, is_last: item.ordinal + 1 == item.writes };
-        sequence.run(&self.shared.engine, step, |key| attempt(Some(key))).await
-    }
+impl BatchWrites for Items<'_> {
+    type Error = Problem;
 
-    fn plan(&self, item: &Item<'_>, name: &ObjectName, of_batch: &Guarantees) -> Result<(Write, Guarantees), Problem> {
+    async fn parse(
+        &self,
+        at: usize,
+        name: &ObjectName,
+        of_batch: &Guarantees,
+    ) -> Result<(WriteRequest, Turn), Problem> {
+        let (item, body) = (&self.items[at], self.items[at].body.as_bytes());
         item.target.check_own_bucket()?;
-        Ok((item.write(self.shared, self.access, name)?, item.guarantees(of_batch)?))
+        let (write, guarantees) = (item.write(self.shared, self.access, name)?, item.guarantees(of_batch)?);
+        let turn = self.shared.engine.turn_to_decode(text_elements(body)).await?;
+        Ok((write.parse(self.shared, self.access, name, body, guarantees)?, turn))
     }
 
-    /// Parses a write without making it. The caller keeps the turn for as long as it has the request.
-    async fn parse(&self, item: &Item<'_>, of_batch: &Guarantees) -> Result<(ObjectName, WriteRequest, Turn), Problem> {
-        let name = item.target.name(self.bucket);
-        let of_batch = Guarantees { idempotency_key: shared_key(item, of_batch), ..of_batch.clone() };
-        let (write, guarantees) = self.plan(item, &name, &of_batch)?;
-        let turn = self.shared.engine.turn_to_decode(text_elements(item.body.as_bytes())).await?;
-        let request = write.parse(self.shared, self.access, &name, item.body.as_bytes(), guarantees)?;
-        Ok((name, request, turn))
-    }
-
-    /// Runs the checks that need no stored data for all writes but the first, which fails by itself if it is invalid.
-    /// Returns the write that prevents the batch from starting.
-    async fn find_invalid(
-        &self,
-        items: &[Item<'_>],
-        of_batch: &Guarantees,
-        receipt: &mut Receipt,
-    ) -> Option<(usize, Problem)> {
-        let engine = &self.shared.engine;
-        for (at, item) in items.iter().enumerate().skip(1) {
-            consume_budget().await;
-            let validate =
-                |(name, request, _turn)| Ok(decode_aside(item.body.len(), || engine.validate(&name, request))?);
-            let Err(problem) = self.parse(item, of_batch).await.and_then(validate) else { continue };
-            // If an earlier attempt has begun, the write was valid then, and the results must show what was applied.
-            let has_begun = async {
-                let (name, request, _turn) = self.parse(&items[0], of_batch).await?;
-                let mut of_first = Receipt::default();
-                let was_applied = engine.was_applied(&name, request, &mut of_first).await;
-                receipt.absorb(of_first);
-                Ok(was_applied?)
-            };
-            return match has_begun.await {
-                Ok(has_begun) => (!has_begun).then_some((at, problem)),
-                Err(of_first) => Some((0, of_first)),
-            };
-        }
-        None
+    fn digest(&self, at: usize) -> u64 {
+        self.items[at].digest()
     }
 }
 
-/// The key that a write derives from that of its batch, unless it has its own.
-fn shared_key(item: &Item<'_>, of_batch: &Guarantees) -> Option<IdempotencyKey> {
-    let key = of_batch.idempotency_key.as_ref().filter(|_| !item.has_idempotency_key())?;
-    Some(key.nth(item.ordinal, item.writes))
+impl BatchError for Problem {
+    fn of_unmet(unmet: Unmet, lacks_context: bool) -> Self {
+        refusal(unmet, lacks_context)
+    }
+
+    fn is_key_reused(&self) -> bool {
+        self.code() == Code::KEY_REUSED
+    }
+
+    fn is_rejection(&self) -> bool {
+        self.status().is_client_error()
+    }
+
+    fn for_later_writes(&self) -> Self {
+        let code = if self.code() == Code::UNCERTAIN { Code::UNAVAILABLE } else { self.code() };
+        Self::new(code, format_args!("skipped because an earlier write to this object failed: {self}"))
+    }
 }

@@ -127,7 +127,6 @@ pub(super) fn require(access: &Access, need: Need, name: &ObjectName) -> Result<
     }?)
 }
 
-/// An answer with JSON.
 pub(super) fn answer(json: &Json) -> Response {
     response::json(StatusCode::OK, json.to_string() + "\n")
 }

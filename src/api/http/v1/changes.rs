@@ -195,7 +195,7 @@ impl Reader {
         self.read(short, receipt).await
     }
 
-    /// The same with a size. After an error, the reader is where it was.
+    /// Reads a page of a given size. After an error, the reader is where it was.
     async fn read(
         &mut self,
         (limit, bytes_max): (usize, usize),

@@ -3,7 +3,6 @@
 
 mod batch_items;
 mod batch_results;
-mod batch_retries;
 mod batches;
 mod call;
 mod changes;

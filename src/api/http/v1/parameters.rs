@@ -207,7 +207,7 @@ pub(super) struct Parameters {
     pub(super) start: usize,
     pub(super) is_consistent: bool,
     pub(super) follows_solr: bool,
-    /// Those of a search, under Solr's names.
+    /// The parameters of a search, under Solr's names.
     pub(super) search: Vec<(&'static str, Bytes)>,
 }
 

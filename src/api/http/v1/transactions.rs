@@ -6,7 +6,7 @@ use super::batch_items::Item;
 use super::batch_results::{Returned, push_object, push_result};
 use super::call::{Call, require};
 use super::endpoints::READ;
-use super::writes::{lacks_context, refusal};
+use super::writes::refusal;
 use crate::api::http::problem::{Code, Problem};
 use crate::api::http::response::{self, Response};
 use crate::domain::key::ObjectName;
@@ -23,7 +23,7 @@ pub(super) async fn write(call: Call<'_, '_>, items: &[Item<'_>], body: &[u8]) -
     let (mut writes, mut lack_contexts) = (TransactionWrites::default(), Vec::new());
     for (at, (item, name)) in items.iter().zip(&names).enumerate() {
         let request = parse(&call, item, name, &names[..at]).map_err(|problem| problem.in_entry(at))?;
-        lack_contexts.push(lacks_context(&request));
+        lack_contexts.push(request.lacks_context());
         writes.push(call.engine, name.clone(), request).map_err(|aborted| problem(aborted, &lack_contexts))?;
     }
 

@@ -19,8 +19,8 @@ use crate::engine::{Engine, EngineError, ExpiringView, ReadView, UpdatedObject, 
 use crate::support::join::join_all;
 use crate::support::receipt::{Receipt, StoreError};
 
-/// So many objects are read or written at the same time.
-pub(super) const TOGETHER: usize = 16;
+/// The number of objects that are read concurrently.
+const TOGETHER: usize = 16;
 /// Other requests get the thread after so many objects.
 const PER_TURN: usize = 4 * TOGETHER;
 

@@ -21,7 +21,7 @@ use crate::domain::part::{PartContext, is_part_context};
 use crate::domain::precondition::Unmet;
 use crate::engine::{
     Action, DataTypeBucket, DeleteRequest, EngineError, Guarantees, PutRequest, ReadOptions, Update, UpdateGuarantees,
-    UpdateOutcome, UpdatedObject, WriteOptions, WriteRequest, decode_aside, text_elements,
+    UpdatedObject, WriteOptions, WriteRequest, decode_aside, text_elements,
 };
 use crate::security::Access;
 use crate::support::erlang::json::Object;
@@ -95,13 +95,9 @@ impl Write {
     ) -> Result<Option<UpdatedObject>, Problem> {
         let _turn = shared.engine.turn_to_decode(text_elements(body)).await?;
         let request = self.parse(shared, access, name, body, guarantees)?;
-        let lacks_context = lacks_context(&request);
-        match shared.engine.write(name, request, result.map(|value| value as _), receipt).await? {
-            UpdateOutcome::AppliedAndOpened(object) => Ok(Some(object)),
-            UpdateOutcome::Unmet(Unmet::Missing(_)) => Ok(None),
-            UpdateOutcome::Unmet(unmet) => Err(refusal(unmet, lacks_context)),
-            UpdateOutcome::Applied | UpdateOutcome::AppliedAndRead(_) => Ok(None),
-        }
+        let lacks_context = request.lacks_context();
+        let outcome = shared.engine.write(name, request, result.map(|value| value as _), receipt).await?;
+        outcome.into_object().map_err(|unmet| refusal(unmet, lacks_context))
     }
 
     /// The caller holds a [turn](crate::engine::Engine::turn_to_decode) for the body.
@@ -145,10 +141,6 @@ impl Write {
             UpdateGuarantees { write, conditions, replaces_value, expires_at, adds_only_new_fields: false };
         Ok(WriteRequest { action, guarantees })
     }
-}
-
-pub(super) fn lacks_context(request: &WriteRequest) -> bool {
-    matches!(&request.action, Action::Put(put) if put.context.is_none())
 }
 
 pub(super) fn refusal(unmet: Unmet, lacks_context: bool) -> Problem {

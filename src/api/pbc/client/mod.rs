@@ -36,7 +36,7 @@ pub(crate) use crate::api::pbc::message::generated::{
 pub(crate) use datatype::{DataTypeReply, data_type_update, opaque_value};
 pub(crate) use listing::{IndexQuery, Listing};
 pub(crate) use pipeline::{Pipeline, Received};
-pub(crate) use protocol::Protocol;
+pub(crate) use protocol::PortKind;
 
 /// The largest length of a frame in the protocol. Memory grows only with the bytes that have arrived.
 pub(crate) const FRAME_SIZE_BYTES_MAX: usize = 0x7FFF_FFFB;
@@ -97,14 +97,10 @@ struct SecondTry {
 pub enum ClientError {
     /// No server listens on the address.
     #[error("connection to {address} refused: check the address, or start a server with `ombak serve`")]
-    ConnectionRefused {
-        /// The address.
-        address: String,
-    },
+    ConnectionRefused { address: String },
     /// The address is unknown, or does not answer.
     #[error("cannot connect to {address}: {cause}")]
     Connect {
-        /// The address.
         address: String,
         /// What the system said.
         cause: io::Error,
@@ -112,21 +108,16 @@ pub enum ClientError {
     /// The connection broke.
     #[error("connection to {address} failed: {cause}")]
     Connection {
-        /// The address.
         address: String,
         /// What the system said.
         cause: io::Error,
     },
     /// The server closed the connection without a reply. It does so after some errors, and while it is a standby.
     #[error("the server at {address} closed the connection instead of replying")]
-    Closed {
-        /// The address.
-        address: String,
-    },
+    Closed { address: String },
     /// The TLS handshake with the server failed.
     #[error("{address}: {cause}")]
     Tls {
-        /// The address.
         address: String,
         /// The reason.
         cause: TlsError,
@@ -142,15 +133,11 @@ pub enum ClientError {
     UnknownNumber {
         /// The kind of number.
         what: &'static str,
-        /// The number.
         number: i32,
     },
     /// The reply does not belong to this request.
     #[error("the server's response {} does not match the request", reply.code().name())]
-    UnexpectedReply {
-        /// The reply.
-        reply: Box<Reply>,
-    },
+    UnexpectedReply { reply: Box<Reply> },
     /// The server refused the request.
     #[error("{reason}")]
     Refused {
@@ -288,7 +275,7 @@ impl Client {
         self.send_frames(&bytes).await
     }
 
-    /// Does the same for requests that are encoded already.
+    /// Sends requests that are encoded already.
     pub(crate) async fn send_frames(&mut self, bytes: &[u8]) -> Result<(), ClientError> {
         self.second_try.iter_mut().for_each(|second| second.requests.extend_from_slice(bytes));
         for chunk in bytes.chunks(WRITE_CHUNK_BYTES) {
@@ -303,7 +290,7 @@ impl Client {
         decoded(&self.receive_frame().await?)
     }
 
-    /// Does the same, but does not decode it.
+    /// Receives the next reply without decoding it.
     pub(crate) async fn receive_frame(&mut self) -> Result<Frame, ClientError> {
         loop {
             let decoded = self.codec.decode(&mut self.received);

@@ -12,7 +12,7 @@ use crate::support::tls::TlsClient;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Protocol {
+pub(crate) enum PortKind {
     Pbc,
     Http,
     Grpc,
@@ -21,12 +21,12 @@ pub(crate) enum Protocol {
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 pub(crate) enum WrongPort {
     #[error("this is the port for {found}, but the command needs the port for {expected}")]
-    Protocol { found: Protocol, expected: Protocol },
+    PortKind { found: PortKind, expected: PortKind },
     #[error("this port requires TLS, but the connection began in plain text")]
     RequiresTls,
 }
 
-impl fmt::Display for Protocol {
+impl fmt::Display for PortKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Pbc => "Protocol Buffers",
@@ -36,7 +36,7 @@ impl fmt::Display for Protocol {
     }
 }
 
-impl Protocol {
+impl PortKind {
     /// Explains a failed request in this protocol, if the port serves another one. It sends a PBC ping, which is harmless
     /// and gets a recognizable response from each kind of port.
     pub(crate) async fn check_port(self, address: &str, tls: Option<TlsClient>) -> Result<(), WrongPort> {
@@ -44,12 +44,12 @@ impl Protocol {
         let found = match timeout(PROBE_TIMEOUT, ping).await {
             Ok(Ok(()) | Err(ClientError::Refused { .. })) => Self::Pbc,
             Ok(Err(error)) => match error.wrong_port() {
-                Some(WrongPort::Protocol { found, .. }) => found,
+                Some(WrongPort::PortKind { found, .. }) => found,
                 other => return other.map_or(Ok(()), Err),
             },
             Err(_) => return Ok(()),
         };
-        if found == self { Ok(()) } else { Err(WrongPort::Protocol { found, expected: self }) }
+        if found == self { Ok(()) } else { Err(WrongPort::PortKind { found, expected: self }) }
     }
 }
 
@@ -63,11 +63,11 @@ impl ClientError {
 impl Client {
     /// Fails if the received bytes belong to another protocol. No valid PBC response begins like them.
     pub(super) fn check_protocol(&self) -> Result<(), ClientError> {
-        let other = |found| WrongPort::Protocol { found, expected: Protocol::Pbc };
+        let other = |found| WrongPort::PortKind { found, expected: PortKind::Pbc };
         let wrong = match self.received[..] {
-            [b'H', b'T', b'T', b'P', b'/', ..] => other(Protocol::Http),
+            [b'H', b'T', b'T', b'P', b'/', ..] => other(PortKind::Http),
             // An HTTP/2 server begins with a SETTINGS frame.
-            [0, 0, _, 4, 0, 0, 0, 0, 0, ..] => other(Protocol::Grpc),
+            [0, 0, _, 4, 0, 0, 0, 0, 0, ..] => other(PortKind::Grpc),
             // This is the header of a TLS alert.
             [0x15, 3, _, 0, 2, ..] => WrongPort::RequiresTls,
             _ => return Ok(()),

@@ -22,7 +22,6 @@ pub enum MessageError {
     Malformed {
         /// The frame's code.
         code: u8,
-        /// The reason.
         reason: MalformedReason,
     },
 }

@@ -55,9 +55,7 @@ pub enum Request {
 pub(crate) struct Place<'a> {
     /// The bucket type. `None` means the default type.
     pub bucket_type: Option<&'a Bytes>,
-    /// The bucket.
     pub bucket: Option<&'a Bytes>,
-    /// The key.
     pub key: Option<&'a Bytes>,
 }
 

@@ -69,9 +69,6 @@ impl ValueEncoder {
     }
 
     /// Adds the value of a counter.
-    ///
-    /// # Errors
-    /// When the value is too large for the reply.
     pub(crate) fn counter(&mut self, value: i64) -> Result<(), ValueTooLarge> {
         let number = self.number(|numbers| numbers.counter, ENTRY_COUNTER);
         prost::encoding::sint64::encode(number, &value, &mut self.encoded);
@@ -79,27 +76,18 @@ impl ValueEncoder {
     }
 
     /// Adds a member of a set.
-    ///
-    /// # Errors
-    /// When the value is too large for the reply.
     pub(crate) fn set_member(&mut self, member: &[u8]) -> Result<(), ValueTooLarge> {
         let number = self.number(|numbers| numbers.set, ENTRY_SET);
         self.bytes(number, member)
     }
 
     /// Adds a member of a grow-only set. Maps do not contain such sets.
-    ///
-    /// # Errors
-    /// When the value is too large for the reply.
     pub(crate) fn gset_member(&mut self, member: &[u8]) -> Result<(), ValueTooLarge> {
         let number = self.top().gset;
         self.bytes(number, member)
     }
 
     /// Adds the estimate of a HyperLogLog. Maps do not contain HyperLogLogs.
-    ///
-    /// # Errors
-    /// When the value is too large for the reply.
     pub(crate) fn hll(&mut self, estimate: u64) -> Result<(), ValueTooLarge> {
         let number = self.top().hll;
         prost::encoding::uint64::encode(number, &estimate, &mut self.encoded);
@@ -107,26 +95,17 @@ impl ValueEncoder {
     }
 
     /// Adds the value of a register. Registers exist only in maps.
-    ///
-    /// # Errors
-    /// When the value is too large for the reply.
     pub(crate) fn register(&mut self, value: Option<&[u8]>) -> Result<(), ValueTooLarge> {
         value.map_or(Ok(()), |value| self.bytes(ENTRY_REGISTER, value))
     }
 
     /// Adds a flag. Flags exist only in maps.
-    ///
-    /// # Errors
-    /// When the value is too large for the reply.
     pub(crate) fn flag(&mut self, enabled: bool) -> Result<(), ValueTooLarge> {
         prost::encoding::bool::encode(ENTRY_FLAG, &enabled, &mut self.encoded);
         self.check_size()
     }
 
     /// Begins a field of the current map.
-    ///
-    /// # Errors
-    /// When the value is too large for the reply.
     #[cfg(test)]
     fn begin_field(&mut self, name: &Bytes, kind: MapFieldType) -> Result<(), ValueTooLarge> {
         self.begin_entry(name, kind)
@@ -147,9 +126,6 @@ impl ValueEncoder {
     }
 
     /// Ends the innermost open field. Its length comes before its content, but is known only now.
-    ///
-    /// # Errors
-    /// When the value is too large for the reply.
     #[expect(clippy::indexing_slicing, reason = "the buffer has just got room for the prefix")]
     pub(crate) fn end_field(&mut self) -> Result<(), ValueTooLarge> {
         let Some(start) = self.entries.pop() else { return Ok(()) };

@@ -6,9 +6,9 @@ use bytes::Bytes;
 
 use super::decode::decode;
 use super::dispatch::dispatch;
-use super::outcome::Outcome;
+use super::outcome::PbcOutcome;
 use super::raw_request::RawRequest;
-use super::refusal::Refusal;
+use super::refusal::PbcRefusal;
 use super::state::{ClientState, Service};
 use super::stream::Replies;
 use super::{error, login, permission};
@@ -26,7 +26,6 @@ use crate::support::telemetry::top::busiest;
 /// The answer to a request. A reply may be sent when `settled` allows it for the reply's receipt.
 #[derive(Debug)]
 pub enum Answer {
-    /// One reply.
     Reply(Reply, Receipt),
     /// One reply. Then the connection is closed.
     LastReply(Reply, Receipt),
@@ -82,10 +81,10 @@ impl Service {
 
         let raw_request = || RawRequest { caller: state.caller, code, payload: payload.clone() };
         match executed.unwrap_or_else(|panicked| Err(panicked.into())) {
-            Ok(Outcome::Reply(reply)) => Response::Reply(reply),
-            Ok(Outcome::Updated) => Response::Updated,
-            Ok(Outcome::Stream(stream)) => Response::Stream(stream.begin(raw_request())),
-            Ok(Outcome::Handshake(reply)) => Response::Handshake(reply),
+            Ok(PbcOutcome::Reply(reply)) => Response::Reply(reply),
+            Ok(PbcOutcome::Updated) => Response::Updated,
+            Ok(PbcOutcome::Stream(stream)) => Response::Stream(stream.begin(raw_request())),
+            Ok(PbcOutcome::Handshake(reply)) => Response::Handshake(reply),
             Err(refusal) => refuse(&raw_request(), refusal, receipt),
         }
     }
@@ -98,7 +97,7 @@ impl Service {
         payload: &Bytes,
         turn: &mut Turn,
         receipt: &mut Receipt,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<PbcOutcome, PbcRefusal> {
         self.catch_up().await;
         if state.login.is_some() {
             return Box::pin(login::answer(self, state, code, payload)).await;
@@ -130,8 +129,8 @@ fn count_for_top(request: &Request) {
 }
 
 /// Logs why a request failed, and builds its error reply.
-fn refuse(request: &RawRequest, refusal: Refusal, receipt: &Receipt) -> Response {
-    let refusal = if receipt.is_applied() { Refusal::Applied(Box::new(refusal)) } else { refusal };
+fn refuse(request: &RawRequest, refusal: PbcRefusal, receipt: &Receipt) -> Response {
+    let refusal = if receipt.is_applied() { PbcRefusal::Applied(Box::new(refusal)) } else { refusal };
     request.log(&refusal);
     let reply = error::reply(&refusal);
     if error::closes(&refusal) { Response::LastReply(reply) } else { Response::Reply(reply) }
@@ -151,14 +150,14 @@ pub(crate) fn stream_failure(text: Bytes) -> Bytes {
 /// The reply to a frame that is too large to be read. The rest of the frame is not read, so the connection must be
 /// closed.
 pub(crate) fn frame_too_large() -> Reply {
-    error::reply(&Refusal::FrameTooLarge)
+    error::reply(&PbcRefusal::FrameTooLarge)
 }
 
-/// The same for a frame that exceeds the configured limit. Riak's text is used only for lengths that Riak refuses too.
+/// The reply to a frame that exceeds the configured limit. Riak's text is used only for lengths that Riak refuses too.
 pub(crate) fn frame_over_limit(length_bytes: usize, max_bytes: usize) -> Reply {
     const RIAK_REFUSED_BYTES_MIN: usize = 0x7fff_fffc;
     if length_bytes >= RIAK_REFUSED_BYTES_MIN {
         return frame_too_large();
     }
-    error::reply(&Refusal::FrameOverLimit { length_bytes, max_bytes })
+    error::reply(&PbcRefusal::FrameOverLimit { length_bytes, max_bytes })
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::refusal::Refusal;
+use super::refusal::PbcRefusal;
 use crate::api::pbc::message::code::Code;
 use crate::api::pbc::message::{Request, count_elements};
 use crate::domain::datatype::limits::LimitError;
@@ -10,14 +10,19 @@ use crate::engine::{Engine, EngineError, LARGE_ELEMENTS_MIN, Turn, decode_aside,
 
 /// Decodes a request. A request with many elements needs far more memory than its frame, so it first queues behind other
 /// large requests. It occupies its share of that memory until `turn` is dropped.
-pub(super) async fn decode(engine: &Engine, code: Code, payload: &Bytes, turn: &mut Turn) -> Result<Request, Refusal> {
+pub(super) async fn decode(
+    engine: &Engine,
+    code: Code,
+    payload: &Bytes,
+    turn: &mut Turn,
+) -> Result<Request, PbcRefusal> {
     let elements = decode_aside(payload.len(), || elements(engine, code, payload))?;
     *turn = engine.turn_to_decode(elements).await?;
     Ok(decode_aside(payload.len(), || Request::decode(code, payload))?)
 }
 
 /// Counts the elements of a request, unless it has so many that the engine would refuse it.
-fn elements(engine: &Engine, code: Code, payload: &[u8]) -> Result<usize, Refusal> {
+fn elements(engine: &Engine, code: Code, payload: &[u8]) -> Result<usize, PbcRefusal> {
     if code == Code::RpbMapRedReq {
         return Ok(text_elements(payload));
     }
@@ -29,7 +34,7 @@ fn elements(engine: &Engine, code: Code, payload: &[u8]) -> Result<usize, Refusa
     }
     Err(match code {
         Code::DtUpdateReq => EngineError::from(LimitError::Elements { max }).into(),
-        Code::RpbPutReq => Refusal::Metadata(LimitError::Elements { max }),
-        _ => Refusal::TooManyElements { max },
+        Code::RpbPutReq => PbcRefusal::Metadata(LimitError::Elements { max }),
+        _ => PbcRefusal::TooManyElements { max },
     })
 }

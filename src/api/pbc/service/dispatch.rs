@@ -1,7 +1,7 @@
 //! Routes each request to its handler.
 
-use super::outcome::Outcome;
-use super::refusal::Refusal;
+use super::outcome::PbcOutcome;
+use super::refusal::PbcRefusal;
 use super::{ClientState, Service, admin, bucket, datatype, index, kv, search};
 use crate::api::pbc::message::Request::{self, *};
 use crate::support::receipt::Receipt;
@@ -13,14 +13,14 @@ pub(super) async fn dispatch(
     state: &mut ClientState,
     request: Request,
     receipt: &mut Receipt,
-) -> Result<Outcome, Refusal> {
+) -> Result<PbcOutcome, PbcRefusal> {
     Ok(match request {
         Ping => admin::ping::ping().into(),
         GetClientId => admin::client_id::get(state).into(),
         SetClientId(request) => admin::client_id::set(state, request)?.into(),
         GetServerInfo => admin::server_info::server_info(service).into(),
         // TLS starts only as the first step of a login, which `login.rs` handles.
-        StartTls | Auth(_) => return Err(Refusal::SecurityOff),
+        StartTls | Auth(_) => return Err(PbcRefusal::SecurityOff),
 
         DtFetch(request) => datatype::fetch::fetch(service, request, receipt).await?.into(),
         DtUpdate(request) => datatype::update::update(service, state, request, receipt).await?,

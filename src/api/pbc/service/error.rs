@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::refusal::{AskedBy, Name, QueryFault, Refusal, SearchTask};
+use super::refusal::{AskedBy, Name, PbcRefusal, QueryFault, SearchTask};
 use crate::api::pbc::message::generated::RpbErrorResp;
 use crate::api::pbc::message::map_op::MapOpError;
 use crate::api::pbc::message::{MessageError, Reply};
@@ -20,78 +20,78 @@ use crate::security::NoAccess;
 use crate::support::erlang::print::{self, atom, binary};
 
 /// The reply for an error.
-pub(super) fn reply(refusal: &Refusal) -> Reply {
+pub(super) fn reply(refusal: &PbcRefusal) -> Reply {
     // The code is always 0, because clients parse errors with another code differently.
     Reply::Error(RpbErrorResp { errmsg: Bytes::from(text(refusal)), errcode: 0 })
 }
 
 /// Whether the connection is closed after the reply. This is so if the request was malformed
 /// (`riak-behaviour.md#connections`), or if the client is not allowed to log in or its login has ended.
-pub(super) fn closes(refusal: &Refusal) -> bool {
+pub(super) fn closes(refusal: &PbcRefusal) -> bool {
     matches!(
         refusal,
-        Refusal::Message(MessageError::NotARequest { .. } | MessageError::Malformed { .. })
-            | Refusal::Defect(_)
-            | Refusal::LoginFailed { is_last: true }
-            | Refusal::NoAccess(NoAccess::NoUser(_) | NoAccess::Expired)
-            | Refusal::MapOperation(MapOpError::Malformed(_))
-    ) || matches!(refusal, Refusal::NoAccess(NoAccess::Denied(denied)) if denied.ends_login())
+        PbcRefusal::Message(MessageError::NotARequest { .. } | MessageError::Malformed { .. })
+            | PbcRefusal::Defect(_)
+            | PbcRefusal::LoginFailed { is_last: true }
+            | PbcRefusal::NoAccess(NoAccess::NoUser(_) | NoAccess::Expired)
+            | PbcRefusal::MapOperation(MapOpError::Malformed(_))
+    ) || matches!(refusal, PbcRefusal::NoAccess(NoAccess::Denied(denied)) if denied.ends_login())
 }
 
 /// The text of an error.
-pub(super) fn text(refusal: &Refusal) -> String {
+pub(super) fn text(refusal: &PbcRefusal) -> String {
     match refusal {
-        Refusal::Message(MessageError::UnknownCode { code }) => format!("Unknown message code: {code}"),
-        Refusal::Message(error) => crashed(error),
-        Refusal::Defect(defect) => crashed(defect),
-        Refusal::MapOperation(MapOpError::Malformed(defect)) => crashed(defect),
-        Refusal::MapOperation(error) => error.to_string(),
-        Refusal::FrameTooLarge => "Invalid message packet, reason: invalid".into(),
-        Refusal::FrameOverLimit { .. }
-        | Refusal::TooManyElements { .. }
-        | Refusal::Busy(_)
-        | Refusal::Metadata(_)
-        | Refusal::ClientIdTooLarge { .. } => refusal.to_string(),
-        Refusal::SecurityOff => "Security not enabled; STARTTLS not allowed.".into(),
-        Refusal::TlsFirst => "Security is enabled, please STARTTLS first".into(),
-        Refusal::NoCertificate => "Security is enabled, but this server has no certificate for TLS".into(),
-        Refusal::LoginFirst => "Security is enabled, please authenticate first".into(),
-        Refusal::LoginFailed { .. } => "Authentication failed".into(),
-        Refusal::NoAccess(NoAccess::Unknown) => "all_nodes_down".into(),
-        Refusal::NoAccess(error) => error.to_string(),
-        Refusal::Links => "\"Link walking is deprecated in Riak 2.0 and is not compatible with security.\"".into(),
-        Refusal::EmptyName(Name::Type) => "Type cannot be zero-length".into(),
-        Refusal::EmptyName(Name::Bucket) => "Bucket cannot be zero-length".into(),
-        Refusal::EmptyName(Name::Key) => "Key cannot be zero-length".into(),
-        Refusal::Off(off) => off.to_string(),
-        Refusal::NoBucketType { bucket_type, asked_by } => no_bucket_type(bucket_type.as_ref(), *asked_by),
-        Refusal::Type(TypeError::Undefined | TypeError::NotActive) => "Invalid bucket properties: not_active".into(),
-        Refusal::Type(TypeError::Default) => "Invalid bucket properties: no_default_update".into(),
-        Refusal::Type(TypeError::Props(error)) => format!("Invalid bucket properties: {error}"),
-        Refusal::Type(TypeError::Store(error)) => store_error(error),
-        Refusal::CounterWithoutSiblings => "\"Counters require bucket property 'allow_mult=true'\"".into(),
-        Refusal::IdempotencyKey(error) => error.to_string(),
-        Refusal::Condition(text) => text.clone(),
-        Refusal::Stale => "failed".into(),
-        Refusal::CountersOnly => "\"non-counter operation on default bucket\"".into(),
+        PbcRefusal::Message(MessageError::UnknownCode { code }) => format!("Unknown message code: {code}"),
+        PbcRefusal::Message(error) => crashed(error),
+        PbcRefusal::Defect(defect) => crashed(defect),
+        PbcRefusal::MapOperation(MapOpError::Malformed(defect)) => crashed(defect),
+        PbcRefusal::MapOperation(error) => error.to_string(),
+        PbcRefusal::FrameTooLarge => "Invalid message packet, reason: invalid".into(),
+        PbcRefusal::FrameOverLimit { .. }
+        | PbcRefusal::TooManyElements { .. }
+        | PbcRefusal::Busy(_)
+        | PbcRefusal::Metadata(_)
+        | PbcRefusal::ClientIdTooLarge { .. } => refusal.to_string(),
+        PbcRefusal::SecurityOff => "Security not enabled; STARTTLS not allowed.".into(),
+        PbcRefusal::TlsFirst => "Security is enabled, please STARTTLS first".into(),
+        PbcRefusal::NoCertificate => "Security is enabled, but this server has no certificate for TLS".into(),
+        PbcRefusal::LoginFirst => "Security is enabled, please authenticate first".into(),
+        PbcRefusal::LoginFailed { .. } => "Authentication failed".into(),
+        PbcRefusal::NoAccess(NoAccess::Unknown) => "all_nodes_down".into(),
+        PbcRefusal::NoAccess(error) => error.to_string(),
+        PbcRefusal::Links => "\"Link walking is deprecated in Riak 2.0 and is not compatible with security.\"".into(),
+        PbcRefusal::EmptyName(Name::Type) => "Type cannot be zero-length".into(),
+        PbcRefusal::EmptyName(Name::Bucket) => "Bucket cannot be zero-length".into(),
+        PbcRefusal::EmptyName(Name::Key) => "Key cannot be zero-length".into(),
+        PbcRefusal::Off(off) => off.to_string(),
+        PbcRefusal::NoBucketType { bucket_type, asked_by } => no_bucket_type(bucket_type.as_ref(), *asked_by),
+        PbcRefusal::Type(TypeError::Undefined | TypeError::NotActive) => "Invalid bucket properties: not_active".into(),
+        PbcRefusal::Type(TypeError::Default) => "Invalid bucket properties: no_default_update".into(),
+        PbcRefusal::Type(TypeError::Props(error)) => format!("Invalid bucket properties: {error}"),
+        PbcRefusal::Type(TypeError::Store(error)) => store_error(error),
+        PbcRefusal::CounterWithoutSiblings => "\"Counters require bucket property 'allow_mult=true'\"".into(),
+        PbcRefusal::IdempotencyKey(error) => error.to_string(),
+        PbcRefusal::Condition(text) => text.clone(),
+        PbcRefusal::Stale => "failed".into(),
+        PbcRefusal::CountersOnly => "\"non-counter operation on default bucket\"".into(),
         // Riak's text differs from that for a fetch.
-        Refusal::UpdateWithoutDataType => "Bucket datatype `undefined` is not a supported type".into(),
-        Refusal::Query(fault) => query(fault),
+        PbcRefusal::UpdateWithoutDataType => "Bucket datatype `undefined` is not a supported type".into(),
+        PbcRefusal::Query(fault) => query(fault),
         // Riak also closes the connection, which helps nobody.
-        Refusal::Index(failure) => index_failure(failure),
+        PbcRefusal::Index(failure) => index_failure(failure),
         // In a single reply, a timeout has another text.
-        Refusal::StreamTimeout => "{error,timeout}".into(),
-        Refusal::Applied(refusal) => applied_but(&text(refusal)),
-        Refusal::Engine(error) => engine(error),
-        Refusal::Job(JobError::Sending(SendingError::NoSuchType(bucket_type))) => {
+        PbcRefusal::StreamTimeout => "{error,timeout}".into(),
+        PbcRefusal::Applied(refusal) => applied_but(&text(refusal)),
+        PbcRefusal::Engine(error) => engine(error),
+        PbcRefusal::Job(JobError::Sending(SendingError::NoSuchType(bucket_type))) => {
             no_bucket_type(Some(bucket_type), AskedBy::Bucket)
         }
-        Refusal::Job(error) => job_error::job(error),
-        Refusal::JobSearch(reason) => format!("Error sending inputs: {{error,{}}}", print::string(reason)),
-        Refusal::MissingQuery => "Missing query".into(),
-        Refusal::Search { task, name, error } => search(*task, name, error),
+        PbcRefusal::Job(error) => job_error::job(error),
+        PbcRefusal::JobSearch(reason) => format!("Error sending inputs: {{error,{}}}", print::string(reason)),
+        PbcRefusal::MissingQuery => "Missing query".into(),
+        PbcRefusal::Search { task, name, error } => search(*task, name, error),
         // The connection stays open, unlike Riak's.
-        Refusal::Panicked(_) => crashed(&"internal_error"),
+        PbcRefusal::Panicked(_) => crashed(&"internal_error"),
     }
 }
 
@@ -142,11 +142,8 @@ fn query(fault: &QueryFault) -> String {
 fn engine(error: &EngineError) -> String {
     match error {
         EngineError::NoSuchType => "no_type".into(),
-        EngineError::Quorum(error) => error.to_string(),
         EngineError::Object(error) => object(error),
         EngineError::Update(error) => update_error(error),
-        EngineError::UpdateLimit(error) => error.to_string(),
-        EngineError::BucketTooLarge { .. } => error.to_string(),
         EngineError::Context(_) => "invalid_context".into(),
         EngineError::TooManyActors(count) => format!("{{too_many_actors,{count}}}"),
         EngineError::Index(error) => match &error.0[..] {
@@ -169,12 +166,10 @@ fn engine(error: &EngineError) -> String {
             let (operation, bucket) = (operation.name(), bucket.name());
             format!("Operation type is `{operation}` but  bucket type is `{bucket}`.")
         }
-        EngineError::ValueTooLarge => error.to_string(),
         EngineError::Props(error) => format!("Invalid bucket properties: {error}"),
-        EngineError::LaterRelease { .. } => error.to_string(),
         EngineError::Timeout => "timeout".into(),
         EngineError::Store(error) => store_error(error),
-        EngineError::Random(_) => error.to_string(),
+        _ => error.to_string(),
     }
 }
 

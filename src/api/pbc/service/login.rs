@@ -7,8 +7,8 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep_until};
 
 use super::fields::required;
-use super::outcome::Outcome;
-use super::refusal::Refusal;
+use super::outcome::PbcOutcome;
+use super::refusal::PbcRefusal;
 use super::state::{ClientState, Login, Service};
 use crate::api::pbc::message::code::Code;
 use crate::api::pbc::message::{Reply, decode_login};
@@ -26,37 +26,37 @@ pub(super) async fn answer(
     state: &mut ClientState,
     code: u8,
     payload: &Bytes,
-) -> Result<Outcome, Refusal> {
+) -> Result<PbcOutcome, PbcRefusal> {
     let code = Code::from_number(code);
     match &state.login {
         Some((Login::Tls { has_certificate }, _)) => match code {
-            Some(Code::RpbStartTls) if *has_certificate => Ok(Outcome::Handshake(Reply::StartTls)),
+            Some(Code::RpbStartTls) if *has_certificate => Ok(PbcOutcome::Handshake(Reply::StartTls)),
             Some(Code::RpbStartTls) => {
                 state.caller.log_refused(&"the client requested TLS, but tls_certificate_file is not set");
-                Err(Refusal::NoCertificate)
+                Err(PbcRefusal::NoCertificate)
             }
             _ => {
                 state.caller.log_plain_text();
-                Err(Refusal::TlsFirst)
+                Err(PbcRefusal::TlsFirst)
             }
         },
-        Some((Login::Name { .. }, _)) if code != Some(Code::RpbAuthReq) => Err(Refusal::LoginFirst),
+        Some((Login::Name { .. }, _)) if code != Some(Code::RpbAuthReq) => Err(PbcRefusal::LoginFirst),
         Some((Login::Name { common_name, failures }, deadline)) => {
             let (common_name, failures, deadline) = (common_name.clone(), failures + 1, *deadline);
             let received = Instant::now();
             match log_in(service, state, common_name.clone(), payload).await? {
                 Some(access) => {
                     (state.login, state.access) = (None, access);
-                    Ok(Outcome::Reply(Reply::Auth))
+                    Ok(PbcOutcome::Reply(Reply::Auth))
                 }
                 None => {
                     state.login = Some((Login::Name { common_name, failures }, deadline));
                     sleep_until(received + FAILURE_TIME).await;
-                    Err(Refusal::LoginFailed { is_last: failures >= FAILURES_MAX })
+                    Err(PbcRefusal::LoginFailed { is_last: failures >= FAILURES_MAX })
                 }
             }
         }
-        None => Err(Refusal::LoginFirst),
+        None => Err(PbcRefusal::LoginFirst),
     }
 }
 
@@ -65,7 +65,7 @@ async fn log_in(
     state: &ClientState,
     common_name: Option<String>,
     payload: &Bytes,
-) -> Result<Option<Access>, Refusal> {
+) -> Result<Option<Access>, PbcRefusal> {
     let request = decode_login(payload.clone())?;
     let Ok(user) = String::from_utf8(required(request.user).to_vec()) else {
         state.caller.log_refused(&"the user's name is not UTF-8");

@@ -4,8 +4,7 @@ use super::stream::ReplyStream;
 use crate::api::pbc::message::Reply;
 
 /// The result of a request.
-pub(super) enum Outcome {
-    /// One reply.
+pub(super) enum PbcOutcome {
     Reply(Reply),
     /// A `DtUpdateResp` without fields. Most updates get it, so it is not built and encoded each time.
     Updated,
@@ -15,13 +14,13 @@ pub(super) enum Outcome {
     Handshake(Reply),
 }
 
-impl From<Reply> for Outcome {
+impl From<Reply> for PbcOutcome {
     fn from(reply: Reply) -> Self {
         Self::Reply(reply)
     }
 }
 
-impl From<ReplyStream> for Outcome {
+impl From<ReplyStream> for PbcOutcome {
     fn from(stream: ReplyStream) -> Self {
         Self::Stream(stream)
     }

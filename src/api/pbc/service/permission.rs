@@ -2,7 +2,7 @@
 //! bucket types.
 
 use super::Service;
-use super::refusal::Refusal;
+use super::refusal::PbcRefusal;
 use crate::api::pbc::message::Request;
 use crate::api::pbc::message::code::{Code, Resource};
 use crate::api::riak;
@@ -11,7 +11,7 @@ use crate::domain::key::DEFAULT_TYPE;
 use crate::mapreduce::{Job, PhaseKind, SearchInput};
 use crate::security::{Access, Permission, Place};
 
-pub(super) fn check(access: &Access, code: Code, request: &Request) -> Result<(), Refusal> {
+pub(super) fn check(access: &Access, code: Code, request: &Request) -> Result<(), PbcRefusal> {
     if !access.is_unlimited()
         && let Some((permission, place)) = required(code, request)
     {
@@ -61,8 +61,8 @@ pub(super) fn check_job(
     access: &Access,
     job: &Job,
     search: Option<&SearchInput>,
-) -> Result<(), Refusal> {
+) -> Result<(), PbcRefusal> {
     riak::check_job_or_search(access, job, search)?;
     let follows_links = job.phases.iter().any(|phase| matches!(phase.kind, PhaseKind::Link(_)));
-    if follows_links && service.asks_for_logins() { Err(Refusal::Links) } else { Ok(()) }
+    if follows_links && service.asks_for_logins() { Err(PbcRefusal::Links) } else { Ok(()) }
 }

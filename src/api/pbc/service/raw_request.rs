@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::refusal::Refusal;
+use super::refusal::PbcRefusal;
 use crate::api::pbc::message::code::Code;
 use crate::api::pbc::message::map_op::MapOpLayout;
 use crate::api::pbc::message::text::shortened;
@@ -60,9 +60,9 @@ impl RawRequest {
     }
 
     /// Logs an error according to its severity.
-    pub(super) fn log(&self, refusal: &Refusal) {
+    pub(super) fn log(&self, refusal: &PbcRefusal) {
         log_refusal(refusal, refusal.severity(), || self.info());
-        if let Refusal::Message(error) = refusal {
+        if let PbcRefusal::Message(error) = refusal {
             refused::frame(self.caller.peer, &error.to_string());
         }
     }

@@ -22,7 +22,7 @@ use crate::support::telemetry::task::Panicked;
 
 /// An error that answers a request.
 #[derive(Debug, Error)]
-pub(super) enum Refusal {
+pub(super) enum PbcRefusal {
     /// The frame is not a valid request.
     #[error(transparent)]
     Message(#[from] MessageError),
@@ -133,19 +133,19 @@ pub(super) enum Refusal {
     Search { task: SearchTask, name: Bytes, error: Box<SearchError> },
     /// The request has failed after its write.
     #[error(transparent)]
-    Applied(Box<Refusal>),
+    Applied(Box<PbcRefusal>),
     /// The request has panicked.
     #[error(transparent)]
     Panicked(#[from] Panicked),
 }
 
-impl From<ConditionError> for Refusal {
+impl From<ConditionError> for PbcRefusal {
     fn from(error: ConditionError) -> Self {
         Self::Condition(error.to_string())
     }
 }
 
-impl From<Unmet> for Refusal {
+impl From<Unmet> for PbcRefusal {
     fn from(unmet: Unmet) -> Self {
         match unmet {
             Unmet::Condition(failed) => Self::Condition(failed.to_string()),
@@ -154,7 +154,7 @@ impl From<Unmet> for Refusal {
     }
 }
 
-impl From<NotStarted> for Refusal {
+impl From<NotStarted> for PbcRefusal {
     fn from(error: NotStarted) -> Self {
         match error {
             NotStarted::Job(error) => error.into(),
@@ -175,10 +175,10 @@ pub(super) enum SearchTask {
 }
 
 impl SearchTask {
-    pub(super) fn failed(self, name: &Bytes, error: SearchError) -> Refusal {
+    pub(super) fn failed(self, name: &Bytes, error: SearchError) -> PbcRefusal {
         match error {
             SearchError::Engine(error) => error.into(),
-            error => Refusal::Search { task: self, name: name.clone(), error: Box::new(error) },
+            error => PbcRefusal::Search { task: self, name: name.clone(), error: Box::new(error) },
         }
     }
 }
@@ -238,7 +238,7 @@ pub(super) enum QueryFault {
     TooLarge,
 }
 
-impl Refusal {
+impl PbcRefusal {
     /// How much the error matters to the operator of the server.
     pub(super) fn severity(&self) -> Severity {
         match self {

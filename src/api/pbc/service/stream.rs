@@ -6,7 +6,7 @@ use tokio::sync::mpsc;
 
 use super::error;
 use super::raw_request::RawRequest;
-use super::refusal::Refusal;
+use super::refusal::PbcRefusal;
 use crate::api::pbc::message::Reply;
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::task;
@@ -20,7 +20,7 @@ pub(crate) type Replies = mpsc::Receiver<(Reply, Receipt)>;
 /// Makes the replies of a stream one after the other.
 pub(super) trait MakeReplies: Send + 'static {
     /// Makes the next reply, and notes in the receipt what it depends on. An error ends the stream.
-    fn next(&mut self, receipt: &mut Receipt) -> impl Future<Output = Result<Next, Refusal>> + Send;
+    fn next(&mut self, receipt: &mut Receipt) -> impl Future<Output = Result<Next, PbcRefusal>> + Send;
 }
 
 /// A reply of a stream.
@@ -86,7 +86,7 @@ async fn send_all(mut make: impl MakeReplies, sender: Sender) {
 
 impl Sender {
     /// Sends a reply. Returns false when the client has left.
-    async fn send(&self, reply: Result<Reply, Refusal>, receipt: Receipt) -> bool {
+    async fn send(&self, reply: Result<Reply, PbcRefusal>, receipt: Receipt) -> bool {
         let reply = reply.unwrap_or_else(|refusal| {
             self.request.log(&refusal);
             error::reply(&refusal)
@@ -109,7 +109,7 @@ mod tests {
     }
 
     impl<F: Future<Output = Next> + Unpin + Send + 'static> MakeReplies for PingThen<F> {
-        async fn next(&mut self, _: &mut Receipt) -> Result<Next, Refusal> {
+        async fn next(&mut self, _: &mut Receipt) -> Result<Next, PbcRefusal> {
             if std::mem::take(&mut self.is_first) {
                 return Ok(Next::More(Reply::Ping));
             }

@@ -33,7 +33,7 @@ use crate::support::net::{Budget, Protocol, SMALL_BYTES_MAX, Share, Stream};
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::clients::{Client, Running};
 use crate::support::telemetry::request::{AnsweredTrace, RequestInfo, RequestLog, RequestTrace};
-use crate::support::telemetry::requests::{Meter, Outcome, RequestKind};
+use crate::support::telemetry::requests::{Meter, RequestKind, RequestOutcome};
 use crate::support::telemetry::top::snapshot::bucket_text;
 use crate::support::telemetry::work::counted;
 
@@ -303,7 +303,7 @@ impl<S: Stream> Connection<S> {
             Response::Stream(replies) => {
                 let _running = self.list_stream(&frame, kind, trace.began());
                 let now = time::Instant::now();
-                let _answered = meter.answered(now, Outcome::Stream, &work);
+                let _answered = meter.answered(now, RequestOutcome::Stream, &work);
                 let mut trace = trace.answered(now, 0, "stream", work, || self.request_info(&frame));
                 trace.show(|| self.service.sight(&self.state, frame.code, &frame.payload, true));
                 // A slow client can make a stream last long. Other connections must not wait for that.
@@ -312,7 +312,7 @@ impl<S: Stream> Connection<S> {
             }
         };
         let error = reply.error_text();
-        let outcome = Outcome::of(error.is_none());
+        let outcome = RequestOutcome::of(error.is_none());
         let mut reply = ReplyFrame::new(reply)?;
         // A small reply is ready right after the operation. Another look at the clock would not be cheap, compared with a
         // small request.

@@ -82,9 +82,6 @@ impl<S: Stream> Peer<S> {
     }
 
     /// Waits until the next reply may be sent, and writes it. There must be one.
-    ///
-    /// # Errors
-    /// The same as those of [`write`](Self::write).
     pub(super) async fn write_next(&mut self) -> io::Result<()> {
         let (_, broken) = self.stream.watched();
         tokio::select! {
@@ -96,9 +93,6 @@ impl<S: Stream> Peer<S> {
     }
 
     /// Waits until all replies may be sent, and writes them.
-    ///
-    /// # Errors
-    /// The same as those of [`write`](Self::write).
     pub(super) async fn write_all(&mut self) -> io::Result<()> {
         self.write().await?;
         while self.pipeline.held_count() > 0 {

@@ -67,7 +67,7 @@ pub(in crate::backup::archive) enum Handover {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(in crate::backup::archive) enum Refusal {
+pub(in crate::backup::archive) enum NoPromotion {
     #[error("the archive does not contain the history that this standby follows")]
     NoHistory,
     #[error("another standby was promoted, and continues in {0}")]
@@ -106,7 +106,7 @@ impl Promoter {
         tree: &Tree,
         standby: &Following,
         has_exclusive_create: bool,
-    ) -> Result<Step, Refusal> {
+    ) -> Result<Step, NoPromotion> {
         let node = self.check_unopposed(tree, standby)?;
         if std::mem::replace(&mut self.position, standby.at.position) != self.position {
             self.progress_at = read_at;
@@ -117,20 +117,20 @@ impl Promoter {
         let wait_or = |refusal| if waited < STALL_TIME { Ok(Step::Wait) } else { Err(refusal) };
 
         if node.has_unarchived_primary() {
-            return Err(Refusal::PrimaryLeft);
+            return Err(NoPromotion::PrimaryLeft);
         }
         if folder.claim.is_none() {
             // A primary that was moved under 0.3.0 writes another line, and this promotion would not stop it.
             let may_have_moved =
                 folder.record.is_none() && tree.rivals(node).iter().any(|it| it.record.began > standby.at.time);
             if let Some(rivals) = rival_lines(tree, node).filter(|_| may_have_moved) {
-                return Err(Refusal::Fork(rivals));
+                return Err(NoPromotion::Fork(rivals));
             }
             // A claim cannot be withdrawn, so a promotion that may fail first checks that the primary can hand over.
             if is_lossless && folder.marks.starts > 0 && !has_stopped {
                 match self.phase {
                     Phase::Pinged(id, earlier) if id == node.id && folder.marks.show_life_since(earlier) => {}
-                    Phase::Pinged(id, _) if id == node.id => return wait_or(Refusal::Silent),
+                    Phase::Pinged(id, _) if id == node.id => return wait_or(NoPromotion::Silent),
                     _ => return Ok(Step::Ping(folder.marks)),
                 }
             }
@@ -152,23 +152,23 @@ impl Promoter {
         };
         match folder.end {
             Some(end) if end.position <= self.position => finish(Handover::Confirmed),
-            _ if folder.is_ending => wait_or(Refusal::Incomplete),
+            _ if folder.is_ending => wait_or(NoPromotion::Incomplete),
             // The wait lets a primary respond if the clean stop was that of its disk snapshot.
             _ if has_stopped && waited >= ROUND_TRIP_TIME => finish(Handover::CleanStop),
             _ if waited < silence_time => Ok(Step::Wait),
-            _ if is_lossless && !fault::is_planted("lossless-gives-up") => wait_or(Refusal::Silent),
+            _ if is_lossless && !fault::is_planted("lossless-gives-up") => wait_or(NoPromotion::Silent),
             _ => finish(Handover::NoResponse),
         }
     }
 
     /// Returns the followed history, unless another server has replaced it or competes with it.
-    fn check_unopposed<'a>(&self, tree: &'a Tree, standby: &Following) -> Result<&'a Node, Refusal> {
-        let node = tree.node(standby.history).ok_or(Refusal::NoHistory)?;
+    fn check_unopposed<'a>(&self, tree: &'a Tree, standby: &Following) -> Result<&'a Node, NoPromotion> {
+        let node = tree.node(standby.history).ok_or(NoPromotion::NoHistory)?;
         if fault::is_planted("ignore-rivals") {
             return Ok(node);
         }
         if let Some(fork) = fork(tree, node.place().line) {
-            return Err(Refusal::Fork(fork));
+            return Err(NoPromotion::Fork(fork));
         }
         let (folder, top) = (&node.folder, tree.top(node.place().line).unwrap_or(node));
         let promotions = folder.promotion.into_iter().chain(folder.end.and_then(|end| end.promotion));
@@ -176,7 +176,7 @@ impl Promoter {
         // The operator meant to replace the earlier primary, not a standby that was promoted at the same time.
         let is_overtaken = tree.node(self.ordered_in).is_some_and(|it| it.place().rank.term < node.place().rank.term);
         if is_overtaken || successors.any(|id| id != standby.standby) || ![node.id, standby.standby].contains(&top.id) {
-            return Err(Refusal::Rival(top.to_string()));
+            return Err(NoPromotion::Rival(top.to_string()));
         }
         Ok(node)
     }

@@ -64,7 +64,7 @@ async fn notify(history: &History, origin: &str, is_notified: bool) -> Result<Le
         return Ok(LeftArchive::HasNewPrimary);
     }
     if !is_notified && !node.folder.marks.has_left() && !fault::is_planted("leave-silently") {
-        // The start mark cancels the clean stop, also for standbys of 0.4.0.
+        // The start mark cancels the clean stop.
         let start = history.mark_start(node.folder.marks, origin).await?;
         history.mark(Mark::Left(start)).await?;
     }

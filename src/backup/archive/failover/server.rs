@@ -101,7 +101,7 @@ pub(in crate::backup::archive) struct Status {
     pub(crate) applied: Moment,
     /// When a standby last had every archived write.
     pub(crate) complete_at: Moment,
-    /// A standby's latest evidence that its primary runs. A primary of 0.4.0 or earlier writes no heartbeats.
+    /// A standby's latest evidence that its primary runs.
     pub(crate) sign_of_life: Option<SignOfLife>,
     pub(crate) obstacle: Option<Obstacle>,
     pub(crate) conflict: Option<Conflict>,

@@ -16,7 +16,7 @@ use crate::domain::divergence::Revival;
 use crate::domain::idempotency::UsedKey;
 use crate::domain::key::{LEDGER_TYPE, ObjectName};
 use crate::domain::printable;
-use crate::domain::stranded::{KeyUse, Outcome, StrandedWrite, Unmergeable};
+use crate::domain::stranded::{KeyUse, MergeOutcome, StrandedWrite, Unmergeable};
 use crate::engine::{Engine, Topic, decode_bucket_record, record_text};
 use crate::store::embedded::LogEntry;
 use crate::store::records;
@@ -144,7 +144,7 @@ impl<'a> Writer<'a> {
             LogEntry::Map(delta) => {
                 for (key, _) in &delta.entries {
                     let subject = [printable::line(&key.map.primitive_name), printable::line(&key.key)];
-                    self.note(Outcome::Skipped(Unmergeable::AtomixMap), subject).await;
+                    self.note(MergeOutcome::Skipped(Unmergeable::AtomixMap), subject).await;
                 }
             }
             LogEntry::UsedKeys(_)
@@ -214,8 +214,8 @@ impl<'a> Writer<'a> {
             self.engine.merge_transaction(&needed, overlap.use_of(key), self.options.is_dry_run, &mut self.receipt);
         let mut outcomes = merging.await?.into_iter();
         for (name, mut write) in writes {
-            let Some(outcome) = obsolete(&write).map(Outcome::Skipped).or_else(|| outcomes.next()) else { break };
-            write.exclusion = if let Outcome::Skipped(reason) = outcome { Some(reason) } else { None };
+            let Some(outcome) = obsolete(&write).map(MergeOutcome::Skipped).or_else(|| outcomes.next()) else { break };
+            write.exclusion = if let MergeOutcome::Skipped(reason) = outcome { Some(reason) } else { None };
             let recorded = self.apply(&name, &name, &write, KeyUse::Used(key.fingerprint)).await?;
             self.note_object(&name, if write.exclusion.is_some() { recorded } else { outcome }, overlap).await;
         }
@@ -244,7 +244,7 @@ impl<'a> Writer<'a> {
         overlap.divergence(name)?.revival(&self.engine.merge_rules(&name.bucket))
     }
 
-    async fn note_object(&mut self, name: &ObjectName, outcome: Outcome, overlap: &Overlap) {
+    async fn note_object(&mut self, name: &ObjectName, outcome: MergeOutcome, overlap: &Overlap) {
         let bucket = format!("{}/{}", printable::line(&name.bucket.bucket_type), printable::line(&name.bucket.bucket));
         let key = printable::line(&name.key);
         if overlap.is_uncertain(name) {
@@ -253,7 +253,7 @@ impl<'a> Writer<'a> {
             ))
             .await;
         }
-        if let Some(revival) = self.revival(name, overlap).filter(|_| outcome == Outcome::Merged) {
+        if let Some(revival) = self.revival(name, overlap).filter(|_| outcome == MergeOutcome::Merged) {
             self.summary.has_revivals = true;
             self.list(format!("revive\t{bucket}\t{key}\t{revival}")).await;
         }
@@ -267,16 +267,17 @@ impl<'a> Writer<'a> {
         object: &ObjectName,
         write: &StrandedWrite,
         key_use: KeyUse,
-    ) -> Result<Outcome, ArchiveError> {
+    ) -> Result<MergeOutcome, ArchiveError> {
         if let Some(reason) = self.unmergeable_type(object) {
-            return Ok(Outcome::Skipped(reason));
+            return Ok(MergeOutcome::Skipped(reason));
         }
         let outcome =
             self.engine.merge_stranded(name, write, key_use, self.options.is_dry_run, &mut self.receipt).await?;
         let hash = self.hash_of(object);
-        if outcome == Outcome::Skipped(Unmergeable::Postponed) {
+        if outcome == MergeOutcome::Skipped(Unmergeable::Postponed) {
             self.postponed.insert(hash);
-        } else if matches!(outcome, Outcome::Skipped(reason) if reason.is_reported() || write.may_reset_counters()) {
+        } else if matches!(outcome, MergeOutcome::Skipped(reason) if reason.is_reported() || write.may_reset_counters())
+        {
             *self.incomplete.entry(hash).or_default() |= write.may_reset_counters();
         }
         Ok(outcome)
@@ -320,22 +321,24 @@ impl<'a> Writer<'a> {
                     && self.engine.buckets().type_props(&type_name).is_some_and(|own| *own == stranded.props)
             });
         }
-        let outcome = if is_equal { Outcome::Present } else { Outcome::Skipped(Unmergeable::Setting) };
+        let outcome = if is_equal { MergeOutcome::Present } else { MergeOutcome::Skipped(Unmergeable::Setting) };
         self.note(outcome, ["settings".to_owned(), record_text(name)]).await;
         Ok(())
     }
 
-    async fn note(&mut self, outcome: Outcome, [bucket, key]: [String; 2]) {
+    async fn note(&mut self, outcome: MergeOutcome, [bucket, key]: [String; 2]) {
         let (count, line) = match outcome {
-            Outcome::Merged => {
+            MergeOutcome::Merged => {
                 (&mut self.summary.merged, self.options.is_dry_run.then(|| format!("merge\t{bucket}\t{key}")))
             }
-            Outcome::Present => (&mut self.summary.present, None),
-            Outcome::Skipped(reason) if reason.is_obsolete() => {
+            MergeOutcome::Present => (&mut self.summary.present, None),
+            MergeOutcome::Skipped(reason) if reason.is_obsolete() => {
                 (&mut self.summary.obsolete, Some(format!("drop\t{bucket}\t{key}\t{reason}")))
             }
-            Outcome::Skipped(reason) if !reason.is_reported() => return,
-            Outcome::Skipped(reason) => (&mut self.summary.skipped, Some(format!("skip\t{bucket}\t{key}\t{reason}"))),
+            MergeOutcome::Skipped(reason) if !reason.is_reported() => return,
+            MergeOutcome::Skipped(reason) => {
+                (&mut self.summary.skipped, Some(format!("skip\t{bucket}\t{key}\t{reason}")))
+            }
         };
         *count += 1;
         if let Some(line) = line {

@@ -164,14 +164,14 @@ impl Replay {
         mut snapshot: Box<dyn Snapshot>,
         mut inventory: Inventory,
     ) -> Result<(), ArchiveError> {
-        while let Some((name, _)) = snapshot.next().await? {
+        while let Some((name, _)) = snapshot.next_object().await? {
             inventory.add_stored(&name)?;
             tokio::task::consume_budget().await;
         }
         drop(snapshot);
         // A leftover tombstone would become a sibling of the object's next value.
-        if let Some(recovery) = self.target.store.abilities().recovery {
-            recovery.scan_objects(&mut |name| inventory.add_stored(&name)).await?;
+        if let Some(shared) = self.target.store.mode().shared() {
+            shared.recovery().scan_objects(&mut |name| inventory.add_stored(&name)).await?;
         }
         let mut obsolete = inventory.into_obsolete()?;
         while let Some(names) = obsolete.next_page().await? {

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -20,6 +20,7 @@ use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse, HttpService,
 };
+use parking_lot::Mutex;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
@@ -82,10 +83,6 @@ pub(super) fn checked_endpoint(service: &str, endpoint: &str) -> Result<String, 
 impl Transport {
     pub(super) fn new(tls: TlsClient) -> Self {
         Self { tls, lookups: Arc::new(Semaphore::new(CONCURRENT_LOOKUPS_MAX)), idle: Arc::default() }
-    }
-
-    fn idle(&self) -> MutexGuard<'_, HashMap<String, Vec<Connection>>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn open(&self, uri: &Uri) -> Result<Connection, Failure> {
@@ -172,7 +169,7 @@ impl HttpService for Transport {
             true => HttpError::new_boxed(HttpErrorKind::Decode, error),
             false => HttpError::new_boxed(HttpErrorKind::Request, format!("{server}: {error}").into()),
         };
-        let idle = self.idle().get_mut(&server).and_then(|idle| {
+        let idle = self.idle.lock().get_mut(&server).and_then(|idle| {
             idle.retain(|connection| !connection.sender.is_closed() && connection.used_at.elapsed() < IDLE_MAX);
             idle.pop()
         });
@@ -181,7 +178,7 @@ impl HttpService for Transport {
             None => within(STALL_MAX, self.open(uri)).await.map_err(failed)?,
         };
         let response = connection.exchange(request).await.map_err(failed)?;
-        self.idle().entry(server).or_default().push(connection);
+        self.idle.lock().entry(server).or_default().push(connection);
         Ok(response)
     }
 }

@@ -21,7 +21,7 @@ use crate::backup::archive::write_count::WriteCounter;
 use crate::backup::dump::Backup;
 use crate::support::budget::{Allowance, MemoryBudget};
 use crate::support::spill::Spill;
-use crate::support::telemetry::background;
+use crate::support::telemetry::registry;
 use crate::support::telemetry::task::block_in_place;
 use crate::support::wall_clock;
 
@@ -208,7 +208,7 @@ impl Shipper {
         bases: &[Point],
         follows_gap: bool,
     ) -> Result<(), ArchiveError> {
-        let _job = background::begin("archive base backup");
+        let _job = registry::begin_job("archive base backup");
         // These are left from failed attempts. If a locked bucket refuses to delete them, retention does so later.
         let last = bases.last().copied();
         let position = self.backlog.state().position;

@@ -29,10 +29,10 @@ mod world;
 
 use std::ops::Range;
 
-use self::world::{Counts, Outcome};
+use self::world::{Counts, RunOutcome};
 use crate::support::fault;
 
-fn play(seed: u64, is_traced: bool) -> Outcome {
+fn play(seed: u64, is_traced: bool) -> RunOutcome {
     run::run(seed, None, is_traced, &|cluster| {
         Box::pin(async move {
             match seed % 8 {
@@ -55,7 +55,7 @@ fn one_promotion_wins_and_every_loss_is_reported() {
     let (seeds, mut all, mut failed) = (seeds(0..40), Counts::new(), Vec::new());
     let schedules = seeds.end - seeds.start;
     for seed in seeds {
-        let Outcome { counts, violation, trace } = play(seed, schedules == 1);
+        let RunOutcome { counts, violation, trace } = play(seed, schedules == 1);
         print!("{}", trace.unwrap_or_default());
         counts.into_iter().for_each(|(what, count)| *all.entry(what).or_default() += count);
         if let Some(violation) = violation {

@@ -23,7 +23,7 @@ pub(super) struct Store {
 
 impl Store {
     pub(super) fn new(machine: Arc<Machine>) -> Self {
-        Self { shipper: Shipper::new(machine.clone()), machine, fence: Fence::default() }
+        Self { shipper: Shipper::new(machine.clone()), machine, fence: Fence::new(false) }
     }
 
     #[track_caller]

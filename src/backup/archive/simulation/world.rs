@@ -30,7 +30,7 @@ impl<T> Shared<T> {
 }
 
 #[derive(Default)]
-pub(super) struct Outcome {
+pub(super) struct RunOutcome {
     pub(super) counts: Counts,
     pub(super) violation: Option<String>,
     pub(super) trace: Option<String>,
@@ -41,7 +41,7 @@ pub(super) struct World {
     pub(super) began: Instant,
     pub(super) has_exclusive_create: bool,
     pub(super) bucket: Shared<Bucket>,
-    pub(super) outcome: Shared<Outcome>,
+    pub(super) outcome: Shared<RunOutcome>,
 }
 
 impl World {
@@ -52,7 +52,7 @@ impl World {
             rng: Shared::new(rng),
             began: Instant::now(),
             bucket: Shared::default(),
-            outcome: Shared::new(Outcome { trace: is_traced.then(String::new), ..Outcome::default() }),
+            outcome: Shared::new(RunOutcome { trace: is_traced.then(String::new), ..RunOutcome::default() }),
         })
     }
 

@@ -35,7 +35,7 @@ pub(super) struct Folder {
     origin: Option<String>,
     /// The end of a log of 0.3.0. That release writes no record and no marks, so this is its only sign of life.
     unrecorded_position: u64,
-    /// The same with its time. It is read only if the history's directory may have been overwritten.
+    /// The last write, with its time. It is read only if the history's directory may have been overwritten.
     last_write: Option<Point>,
 }
 

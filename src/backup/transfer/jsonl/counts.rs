@@ -2,16 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Numbers of objects. A 0.3.0 server reports only `objects`.
+/// Numbers of objects.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Counts {
     /// Exported or imported.
     pub(crate) objects: u64,
     /// Skipped because they have expired.
-    #[serde(default)]
     pub(crate) expired: u64,
     /// Skipped because their keys exist.
-    #[serde(default)]
     pub(crate) existing: u64,
     /// Imported with a value in their deadline field that is no deadline.
     #[serde(default)]

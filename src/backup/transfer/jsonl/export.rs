@@ -39,9 +39,6 @@ pub(crate) trait LineSink {
 }
 
 /// Writes the objects of a bucket, or of all. Returns their number. After an error, the last line may be cut off.
-///
-/// # Errors
-/// When an object cannot be read, or a line cannot be written.
 pub(crate) async fn export(
     engine: &Engine,
     bucket: Option<BucketName>,

@@ -23,9 +23,6 @@ const MAP_DEPTH_MAX: usize = 48;
 const NAMES: &str = "bucket_type, bucket, key, siblings, type, value, registers, last_modified_us and continued";
 
 /// Reads a line.
-///
-/// # Errors
-/// When it is no JSON, or no object of an export.
 pub(crate) fn parse(line: &[u8]) -> Result<Replacement, Mismatch> {
     if line.trim_ascii_start().starts_with(b"[") {
         return Err(

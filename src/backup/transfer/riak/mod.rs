@@ -227,12 +227,12 @@ mod tests {
     use super::*;
     use crate::domain::dot::ActorId;
     use crate::engine::{Engine, EngineOptions};
-    use crate::store::StoreBase;
-    use crate::store::memory::MemoryStore;
+    use crate::store::Control;
+    use crate::tests::SlowStore;
 
     #[tokio::test(start_paused = true)]
     async fn the_command_learns_of_a_renewal_that_fails() {
-        let store = Arc::new(MemoryStore::new(ActorId(1)));
+        let store = Arc::new(SlowStore::new(ActorId(1)));
         let engine = Engine::start(store.clone(), EngineOptions::default()).await.unwrap();
         let request = include_str!("../../../../tests/vectors/control_requests.jsonl").lines().last().unwrap();
         let request: serde_json::Value = serde_json::from_str(request).unwrap();

@@ -1,9 +1,9 @@
 //! The limit on gets per second, which all readers share.
 
 use std::num::NonZeroU32;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 /// Under a limit, each second has at least so many turns, or one for each get.
@@ -29,7 +29,7 @@ impl Pace {
     pub(super) async fn turn(&self, gets: usize) {
         let Some(rate) = self.rate else { return };
         let turn = {
-            let mut due = self.due.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut due = self.due.lock();
             let turn = (*due).max(Instant::now());
             *due = turn + Duration::from_secs(gets as u64) / rate.get();
             turn

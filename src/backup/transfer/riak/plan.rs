@@ -22,7 +22,7 @@ pub(crate) struct Plan {
     pub(crate) readers: NonZeroUsize,
     /// Gets per second.
     pub(crate) rate: Option<NonZeroU32>,
-    /// How often each listing is made. The command of an earlier release does not say.
+    /// How often each listing is made.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) listings: Option<u8>,
     /// Whether all imported objects count as coming from this source.

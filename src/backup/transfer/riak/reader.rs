@@ -97,7 +97,7 @@ struct Reader {
 }
 
 /// What became of a key, and what is wrong with it.
-type Outcome = (Fate, Option<String>);
+type KeyOutcome = (Fate, Option<String>);
 
 impl Reader {
     /// Only its waits for the source are cut off by `stop`. An object that has come is written whole, with its record.
@@ -211,7 +211,7 @@ impl Shared {
         name: &ObjectName,
         answer: Answer<RpbGetResp>,
         receipt: &mut Receipt,
-    ) -> Result<Outcome, EngineError> {
+    ) -> Result<KeyOutcome, EngineError> {
         let (job, of_type) = (&*self.job, &self.type_of(name).props);
         let size_bytes = answer.as_ref().map_or(0, Message::encoded_len) + name.key.len();
         let engine = job.target.engine.as_ref();

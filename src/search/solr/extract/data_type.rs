@@ -10,14 +10,14 @@ use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::{Full, Part, ValueSink};
 use crate::domain::key::ObjectName;
 use crate::search::solr::document::Builder;
-use crate::search::solr::error::Rejection;
+use crate::search::solr::error::BadDocument;
 use crate::search::solr::schema::Schema;
 
 /// A sink that skips the values that cannot be indexed. It is full once the document exceeds its memory limit.
 pub(crate) struct DataTypeExtractor {
     schema: Arc<Schema>,
     name: ObjectName,
-    builder: Result<Builder, Rejection>,
+    builder: Result<Builder, BadDocument>,
     /// The name of the field that gets the next value.
     path: Vec<u8>,
     /// Its length before each open field of a map.
@@ -48,7 +48,7 @@ impl DataTypeExtractor {
         Self { builder: self.builder.map(Builder::dropping_large_fields), ..self }
     }
 
-    pub(crate) fn finish(self) -> Result<Documents, Rejection> {
+    pub(crate) fn finish(self) -> Result<Documents, BadDocument> {
         Ok(Documents(vec![object::finish(self.builder?, &self.schema, &self.name, None)?]))
     }
 

@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use crate::search::solr::error::Rejection;
+use crate::search::solr::error::BadDocument;
 use crate::search::solr::xml::{self, Event};
 use crate::support::erlang::Term;
 use crate::support::erlang::json::{self, ParseError};
@@ -23,7 +23,7 @@ pub(crate) enum ExtractError {
     #[error("{0}")]
     Malformed(String),
     #[error(transparent)]
-    Rejected(#[from] Rejection),
+    Rejected(#[from] BadDocument),
 }
 
 impl From<xml::Malformed> for ExtractError {
@@ -32,7 +32,7 @@ impl From<xml::Malformed> for ExtractError {
     }
 }
 
-type Take<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<(), Rejection>;
+type Take<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<(), BadDocument>;
 
 impl Extractor {
     /// Ignores case, and parameters such as `charset`.
@@ -64,7 +64,7 @@ impl Extractor {
         match self {
             Self::Json => match json::parse_keeping_floats(value, memory_bytes_max / JSON_VALUE_BYTES) {
                 Ok(term) => Ok(flatten_json(&term, &mut Vec::new(), take)?),
-                Err(ParseError::TooMany { .. }) => Err(Rejection::too_large().into()),
+                Err(ParseError::TooMany { .. }) => Err(BadDocument::too_large().into()),
                 Err(error) => Err(ExtractError::Malformed(error.to_string())),
             },
             Self::Xml => flatten_xml(value, take),
@@ -82,7 +82,7 @@ pub(super) fn descend(path: &mut Vec<u8>, separator: u8, name: &[u8]) -> usize {
     length
 }
 
-fn flatten_json(term: &Term, path: &mut Vec<u8>, take: Take<'_>) -> Result<(), Rejection> {
+fn flatten_json(term: &Term, path: &mut Vec<u8>, take: Take<'_>) -> Result<(), BadDocument> {
     if let Some(object) = json::Object::of(term) {
         for (name, value) in object.members() {
             let length = descend(path, b'.', name);

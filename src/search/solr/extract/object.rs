@@ -9,7 +9,7 @@ use crate::domain::content::Content;
 use crate::domain::dot::Dot;
 use crate::domain::key::ObjectName;
 use crate::search::solr::document::{Builder, Document};
-use crate::search::solr::error::Rejection;
+use crate::search::solr::error::BadDocument;
 use crate::search::solr::problem::add_reason;
 use crate::search::solr::schema::Schema;
 
@@ -23,7 +23,7 @@ impl Documents {
         name: &ObjectName,
         siblings: &[(Dot, &Content)],
         mut memory_bytes_max: usize,
-    ) -> Result<Self, Rejection> {
+    ) -> Result<Self, BadDocument> {
         let live = siblings.iter().filter(|(_, content)| !content.deleted);
         let has_several = live.clone().count() > 1;
         let documents = live.map(|(dot, content)| {
@@ -78,7 +78,7 @@ pub(super) fn finish(
     schema: &Schema,
     name: &ObjectName,
     vtag: Option<Bytes>,
-) -> Result<Document, Rejection> {
+) -> Result<Document, BadDocument> {
     let mut id = b"1*".to_vec();
     for (field, part) in
         [(b"_yz_rt", &name.bucket.bucket_type), (b"_yz_rb", &name.bucket.bucket), (b"_yz_rk", &name.key)]

@@ -8,7 +8,7 @@ use super::mistakes::{self, Operators, Warning};
 use super::review::{Review, Usage};
 use super::tree::{Occur, Query, Target};
 use crate::search::solr::error::QueryError;
-use crate::search::solr::request::{Dialect, Request};
+use crate::search::solr::request::{Dialect, SolrRequest};
 use crate::search::solr::schema::Schema;
 use crate::search::solr::value::Scalar;
 
@@ -19,7 +19,7 @@ const DEPTH_MAX: usize = 64;
 /// Parses the queries of one request, which share a limit on their size.
 pub(crate) struct Parser<'a> {
     schema: &'a Schema,
-    request: &'a Request,
+    request: &'a SolrRequest,
     /// What a clause is without an operator.
     unmarked: Occur,
     size: Size,
@@ -28,7 +28,7 @@ pub(crate) struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
-    pub(crate) fn new(schema: &'a Schema, request: &'a Request) -> Self {
+    pub(crate) fn new(schema: &'a Schema, request: &'a SolrRequest) -> Self {
         let unmarked =
             if request.requires_all.unwrap_or(schema.requires_all) { Occur::Required } else { Occur::Optional };
         Self { schema, request, unmarked, size: Size::default(), review: None }

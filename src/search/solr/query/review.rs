@@ -6,7 +6,7 @@ use strsim::{normalized_damerau_levenshtein as similarity, osa_distance};
 
 use super::mistakes::Warning;
 use crate::search::solr::error::{QueryError, excerpt};
-use crate::search::solr::request::{Dialect, Request};
+use crate::search::solr::request::{Dialect, SolrRequest};
 use crate::search::solr::schema::Schema;
 
 const WARNINGS_MAX: usize = 10;
@@ -34,7 +34,7 @@ pub(crate) struct Review {
 
 impl Review {
     /// Starts with the fields that the request names outside its queries.
-    pub(super) fn new(schema: &Schema, request: &Request) -> Self {
+    pub(super) fn new(schema: &Schema, request: &SolrRequest) -> Self {
         let mut review = Self { is_strict: request.dialect == Dialect::Strict, ..Self::default() };
         for name in request.fields.patterns.iter().filter(|name| !name.contains(['*', '?'])) {
             review.add_field(schema, name, Usage::Returned);

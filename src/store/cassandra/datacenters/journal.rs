@@ -27,9 +27,9 @@ const LANES_PER_SHARD: usize = 8;
 pub(super) const LANES: usize = SHARDS as usize * LANES_PER_SHARD;
 const PAGE_ROWS: usize = 4_096;
 const WRITTEN_TOGETHER: usize = 256;
-/// Follows the hour in the entry of an idempotency key. No removal has these bytes there, so release 0.4.0 skips it.
+/// Follows the hour in the entry of an idempotency key. No removal has these bytes there.
 const KEY_TAG: [u8; 2] = [1, 0xff];
-/// Ends the place of an expiry's entry. Releases up to 0.5.0 ignore it.
+/// Ends the place of an expiry's entry.
 const EXPIRY_TAG: u8 = 1;
 /// An entry also stands for its server's further writes to the object within this time.
 pub(super) const ENTRY_SPAN: Duration = Duration::from_secs(1);

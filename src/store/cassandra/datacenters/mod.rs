@@ -9,9 +9,9 @@
 //! - `arrived`: limits causal contexts to the writes that have certainly arrived
 //! - `unlocked`: the steps of a write that wait for other datacenters
 
-mod ability;
 mod arrived;
 pub(super) mod catch_up;
+mod interface;
 mod journal;
 pub(super) mod monitor;
 mod progress;
@@ -21,10 +21,11 @@ mod unlocked;
 
 use std::collections::{HashSet, VecDeque};
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{sleep, timeout};
 
 pub(super) use self::arrived::Arrived;
@@ -136,7 +137,7 @@ impl Datacenters {
     }
 
     fn observed(&self) -> MutexGuard<'_, Observed> {
-        self.observed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.observed.lock()
     }
 
     fn now(&self) -> Time {
@@ -211,7 +212,7 @@ impl Datacenters {
 
     /// Raises entries of the shared state.
     async fn record(&self, entries: &[(Entry, Time)]) -> Result<(), StoreError> {
-        self.record_with(entries, Bytes::from_static(state::KNOWS_LANES)).await
+        self.record_with(entries, Bytes::from_static(state::NO_VALUE)).await
     }
 
     async fn record_with(&self, entries: &[(Entry, Time)], value: Bytes) -> Result<(), StoreError> {

@@ -1,7 +1,7 @@
 //! The shared state of the catch-up. Each entry is a time that only increases. It is stored as the write timestamp of a
 //! row, so concurrent and late writes need no coordination.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
@@ -9,7 +9,7 @@ use bytes::{Buf, Bytes};
 use super::journal::{self, DatacenterId, LANES, Lanes, Shard};
 use super::progress::{Failures, Progress};
 use crate::domain::dot::{ActorId, Time};
-use crate::store::cassandra::clock::{earlier, later};
+use crate::store::cassandra::clock::earlier;
 use crate::store::cassandra::database::{Change, Column, Mutation, Part, Partition, Row, RowKey};
 use crate::store::cassandra::requests::{Effort, Requests, Stream};
 use crate::store::cassandra::rows;
@@ -17,8 +17,8 @@ use crate::store::cassandra::sections::DATACENTERS;
 use crate::support::receipt::StoreError;
 
 const PAGE_ROWS: usize = 1_000;
-/// The value of rows that need none. Release 0.4.0, which knows no lanes, writes 1.
-pub(super) const KNOWS_LANES: &[u8] = &[2];
+/// The value of rows that need none. Release 0.6.0 assigns no lanes beside a server that writes a lower one.
+pub(super) const NO_VALUE: &[u8] = &[2];
 /// The other servers take over the shards of a server that has been silent for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// Entries this close to the end of their retention are not read, because they could be deleted during the read.
@@ -46,8 +46,6 @@ pub(super) enum Entry {
     Cursor(DatacenterId, usize),
     /// When a datacenter last began a successful read of all leases. It has recorded every earlier gap.
     LeasesChecked(DatacenterId),
-    /// Up to when a datacenter has copied the idempotency keys of release 0.4.0, which have no journal entries.
-    OldKeysCopied(DatacenterId),
 }
 
 impl Entry {
@@ -62,14 +60,13 @@ impl Entry {
             Self::ClocksDiffer => (6, [0, 0]),
             Self::LanePosition(datacenter, lane) => (7, [datacenter.0, lane as u64]),
             Self::Cursor(datacenter, lane) => (8, [datacenter.0, lane as u64]),
-            Self::OldKeysCopied(datacenter) => (9, [datacenter.0, 0]),
             // This row comes first, so a read with several pages cannot miss a gap that was recorded before it.
             Self::LeasesChecked(datacenter) => (-1, [datacenter.0, 0]),
         };
         vec![Part::Number(DATACENTERS), Part::Number(kind), Part::Blob(parts.map(u64::to_be_bytes).concat().into())]
     }
 
-    /// Returns `None` for a row that a later release has added.
+    /// Returns `None` for a row of another kind.
     fn decode(row: &Row) -> Option<(Self, Column)> {
         let [_, Part::Number(kind), Part::Blob(parts)] = &row.key[..] else { return None };
         let mut parts = &parts[..];
@@ -84,7 +81,6 @@ impl Entry {
             6 => Self::ClocksDiffer,
             7 if second < LANES as u64 => Self::LanePosition(DatacenterId(first), second as usize),
             8 if second < LANES as u64 => Self::Cursor(DatacenterId(first), second as usize),
-            9 => Self::OldKeysCopied(DatacenterId(first)),
             -1 => Self::LeasesChecked(DatacenterId(first)),
             _ => return None,
         };
@@ -116,9 +112,6 @@ pub(super) struct State {
     times: BTreeMap<Entry, Time>,
     /// The progress of each datacenter in each lane.
     lanes: BTreeMap<DatacenterId, Vec<Progress>>,
-    /// The actors whose last heartbeat came from release 0.4.0.
-    old_servers: BTreeSet<ActorId>,
-    last_old_heartbeat: Time,
 }
 
 impl State {
@@ -137,11 +130,6 @@ impl State {
                     self.lanes_mut(of)[lane].raise_cursor(time, failures);
                 }
             }
-            Entry::Server(_, actor) if value[..] < *KNOWS_LANES => {
-                self.old_servers.insert(actor);
-                self.last_old_heartbeat = self.last_old_heartbeat.max(time);
-            }
-            Entry::Server(_, actor) => _ = self.old_servers.remove(&actor),
             _ => {}
         }
     }
@@ -193,23 +181,8 @@ impl State {
     pub(super) fn lanes_of(&self, datacenter: DatacenterId, actor: ActorId, shard: Shard, now: Time) -> Option<Lanes> {
         let (servers, all) = (self.servers(datacenter, now), shard.lanes());
         let (rank, count) = (servers.iter().position(|server| *server == actor)?, servers.len());
-        if servers.iter().any(|server| self.old_servers.contains(server)) {
-            // Release 0.4.0 assigns whole shards.
-            return (shard.0 as usize % count == rank).then_some(all);
-        }
         let own = all.start.max(rank * LANES / count)..all.end.min((rank + 1) * LANES / count);
         (!own.is_empty()).then_some(own)
-    }
-
-    /// Whether the servers of release 0.4.0 had stopped by `horizon`, and their keys have not been copied since.
-    pub(super) fn must_copy_old_keys(&self, datacenter: DatacenterId, horizon: Time) -> bool {
-        let stopped = later(self.last_old_heartbeat, SILENCE_MAX);
-        stopped <= horizon && self.get(Entry::OldKeysCopied(datacenter)) < Some(stopped)
-    }
-
-    /// The server that reads the leases for a datacenter.
-    pub(super) fn lease_checker(&self, datacenter: DatacenterId, now: Time) -> Option<ActorId> {
-        self.servers(datacenter, now).into_iter().find(|server| !self.old_servers.contains(server))
     }
 
     /// The latest time that the clock of any server has shown.
@@ -230,19 +203,16 @@ impl State {
 
 #[cfg(test)]
 #[test]
-fn each_lane_has_one_owner_also_beside_a_server_of_release_0_4_0() {
+fn each_lane_has_one_owner() {
     let (east, now) = (DatacenterId(1), Time(1));
-    for (count, first_value) in [(1, 2), (3, 2), (11, 2), (70, 2), (3, 1), (11, 1)] {
+    for count in [1, 3, 11, 70] {
         let mut state = State::default();
         for actor in 0..count {
-            let value = vec![if actor == 0 { first_value } else { 2 }].into();
-            state.raise(Entry::Server(east, ActorId(actor)), Column { value, time: now });
+            state.raise(Entry::Server(east, ActorId(actor)), Column { value: NO_VALUE.into(), time: now });
         }
-        assert_eq!(state.lease_checker(east, now), Some(ActorId((first_value == 1).into())));
         for shard in journal::shards() {
             let lanes_of = |actor| state.lanes_of(east, ActorId(actor), shard, now);
             assert!((0..count).filter_map(lanes_of).flatten().eq(shard.lanes()), "{count} servers");
-            assert!(first_value == 2 || lanes_of(shard.0 % count) == Some(shard.lanes()));
         }
     }
 }

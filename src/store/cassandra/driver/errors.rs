@@ -1,8 +1,9 @@
 //! Turns the errors of the driver into those of the store.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use scylla::errors::{DbError, ExecutionError, RequestAttemptError, RequestError};
 use scylla::observability::history::{AttemptId, HistoryListener, RequestId, SpeculativeId};
 use scylla::policies::retry::RetryDecision;
@@ -66,7 +67,7 @@ impl Witness {
 
     fn attempts(&self) -> MutexGuard<'_, Attempts> {
         // No change can panic halfway.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// The error of the request, with all its attempts taken into account.

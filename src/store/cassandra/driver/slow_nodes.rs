@@ -4,9 +4,10 @@
 //! from a node with a long queue, and closing that one's connection would fail all requests in the queue. So the keepalive
 //! is patient, and this module keeps requests away from the node meanwhile.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::RwLock;
 use scylla::client::session::Session;
 use scylla::cluster::{ClusterState, Node, NodeRef};
 use scylla::policies::load_balancing::{
@@ -38,7 +39,7 @@ impl SlowNodesLast {
     }
 
     fn is_slow(&self, node: &Node) -> bool {
-        self.slow.read().unwrap_or_else(PoisonError::into_inner).contains(&node.host_id.as_u128())
+        self.slow.read().contains(&node.host_id.as_u128())
     }
 
     /// Probes the connected nodes of a datacenter again and again.
@@ -49,7 +50,7 @@ impl SlowNodesLast {
             let is_asked = |node: &&Arc<Node>| node.is_connected() && node.datacenter.as_ref() == Some(&datacenter);
             let probes = state.get_nodes_info().iter().filter(is_asked).map(|node| slow_node(&session, node));
             let slow = join_all(probes.collect::<Vec<_>>()).await.into_iter().flatten().collect();
-            *self.slow.write().unwrap_or_else(PoisonError::into_inner) = slow;
+            *self.slow.write() = slow;
         }
     }
 }

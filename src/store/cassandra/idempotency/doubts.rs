@@ -4,7 +4,8 @@
 //! and a retry that finds its proof would not make it again. So that update first reads all replicas.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::domain::cell::Element;
 use crate::domain::delta::Delta;
@@ -26,27 +27,23 @@ const PAGE_ROWS: usize = 1_000;
 pub(in crate::store::cassandra) struct Doubts(Mutex<HashMap<ObjectName, Time>>);
 
 impl Doubts {
-    fn objects(&self) -> MutexGuard<'_, HashMap<ObjectName, Time>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Notes a write whose outcome is unknown. The caller still has its turn.
     pub(in crate::store::cassandra) fn note(&self, name: &ObjectName, delta: &Delta) {
         if delta.puts.iter().any(|cell| matches!(cell.key.element, Element::Counter | Element::Hll)) {
-            self.objects().insert(name.detached(), delta.dot.time);
+            self.0.lock().insert(name.detached(), delta.dot.time);
         }
     }
 
     pub(in crate::store::cassandra) fn are_too_many(&self) -> bool {
-        self.objects().len() >= DOUBTS_MAX
+        self.0.lock().len() >= DOUBTS_MAX
     }
 
     pub(in crate::store::cassandra) fn forget_before(&self, time: Time) {
-        self.objects().retain(|_, written| *written >= time);
+        self.0.lock().retain(|_, written| *written >= time);
     }
 
     pub(in crate::store::cassandra) fn contains(&self, name: &ObjectName) -> bool {
-        self.objects().contains_key(name)
+        self.0.lock().contains_key(name)
     }
 
     /// Ends the doubt about an object, unless another write raises a new one meanwhile.
@@ -56,9 +53,9 @@ impl Doubts {
         reader: &Reader,
         effort: Effort,
     ) -> Result<(), StoreError> {
-        let Some(written) = self.objects().get(name).copied() else { return Ok(()) };
+        let Some(written) = self.0.lock().get(name).copied() else { return Ok(()) };
         Box::pin(repair(rows::partition(name), reader, effort)).await?;
-        let mut objects = self.objects();
+        let mut objects = self.0.lock();
         if objects.get(name) == Some(&written) {
             objects.remove(name);
         }

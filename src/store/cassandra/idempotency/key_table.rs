@@ -5,11 +5,12 @@
 //! used. If it never does, a retry waits until the write can no longer be sent, and asks all replicas for the proof.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::try_join;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
@@ -69,10 +70,6 @@ impl KeyTable {
         Arc::new(Self { reader, holder, own: Mutex::default() })
     }
 
-    fn own(&self) -> MutexGuard<'_, Own> {
-        self.own.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn requests(&self) -> &Requests {
         &self.reader.requests
     }
@@ -92,7 +89,7 @@ impl KeyTable {
     }
 
     pub(in crate::store::cassandra) fn count(&self) -> usize {
-        self.own().hours.values().sum()
+        self.own.lock().hours.values().sum()
     }
 
     /// Begins the only attempt with a key. If the key is used, this returns the fingerprint of that write instead.
@@ -165,7 +162,7 @@ impl KeyTable {
         Ok(rows)
     }
 
-    /// The same from every datacenter. Read repair copies the rows to this one.
+    /// The attempts in every datacenter. Read repair copies their rows to the local datacenter.
     async fn all_attempts(&self, id: &KeyId, retention: Duration, effort: Effort) -> Result<Vec<KeyRow>, StoreError> {
         let Some(datacenters) = &self.reader.datacenters else { return self.attempts(id, retention, effort).await };
         self.attempts(id, retention, datacenters.everywhere(effort, REQUIRED_READ_TIME)?).await.map_err(unreachable)
@@ -189,7 +186,7 @@ impl KeyTable {
     }
 
     fn begin(self: &Arc<Self>, KeyedWrite { name, id, fingerprint }: KeyedWrite<'_>) -> Reservation {
-        let mut own = self.own();
+        let mut own = self.own.lock();
         own.last_begun = self.now().max(Time(own.last_begun.0 + STATES));
         let slot = own.free_slots.pop().unwrap_or_else(|| {
             own.slots += 1;
@@ -205,11 +202,11 @@ impl KeyTable {
     /// Writes new rows, after their hours are listed.
     async fn add(&self, rows: &[KeyRow], effort: Effort) -> Result<(), StoreError> {
         for hour in rows.iter().map(|row| hour_of(row.begun)) {
-            if !self.own().hours.contains_key(&hour) {
+            if !self.own.lock().hours.contains_key(&hour) {
                 let changes = vec![mark(key_rows::hour_row(hour), self.now())];
                 self.requests().write(&Mutation { partition: key_rows::hours(), changes }, effort).await?;
             }
-            *self.own().hours.entry(hour).or_default() += 1;
+            *self.own.lock().hours.entry(hour).or_default() += 1;
         }
         self.requests().write_all(&rows.iter().map(KeyRow::mutation).collect::<Vec<_>>(), effort).await
     }
@@ -291,7 +288,7 @@ impl KeyTable {
             self.requests().write_all(&shards, effort).await?;
             self.requests().write(&deletion(key_rows::hours(), Slice::of(key_rows::hour_row(hour))), effort).await?;
         }
-        self.own().hours.retain(|hour, _| *hour >= first);
+        self.own.lock().hours.retain(|hour, _| *hour >= first);
         Ok(())
     }
 
@@ -401,7 +398,7 @@ impl Reservation {
     async fn note_used(&self) -> Result<(), StoreError> {
         let effort = self.table.requests().quorum_within(self.table.reader.bounds.write_deadline);
         self.table.note_used(&self.row, effort).await?;
-        self.table.own().free_slots.push(self.proof.slot);
+        self.table.own.lock().free_slots.push(self.proof.slot);
         Ok(())
     }
 }
@@ -409,7 +406,7 @@ impl Reservation {
 impl Drop for Reservation {
     fn drop(&mut self) {
         if !self.may_have_written {
-            self.table.own().free_slots.push(self.proof.slot);
+            self.table.own.lock().free_slots.push(self.proof.slot);
             self.table.write_later(KeyRow { state: State::Withdrawn, ..self.row }.mutation());
         }
     }

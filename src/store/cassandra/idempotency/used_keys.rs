@@ -2,7 +2,7 @@
 
 use super::key_table::{RemoteReads, Reservation, TIMED_OUT};
 use crate::domain::idempotency::UsedKey;
-use crate::domain::refusal::Refusal;
+use crate::domain::refusal::FinalRefusal;
 use crate::domain::selection::Selection;
 use crate::store::cassandra::{CassandraStore, time_to_read};
 use crate::store::used_keys::{Attempt, KeyLimits, KeyedWrite, Reserved, UsedKeys};
@@ -102,7 +102,7 @@ impl Attempt for FreeKey<'_> {
         })
     }
 
-    fn commit_alone<'a>(&'a mut self, refusal: Option<Refusal>, _: &'a mut Receipt) -> StoreFuture<'a, ()> {
+    fn commit_alone<'a>(&'a mut self, refusal: Option<FinalRefusal>, _: &'a mut Receipt) -> StoreFuture<'a, ()> {
         let fingerprint = self.write.stored_fingerprint(refusal);
         Box::pin(
             async move { in_remote_store(self.held.take().ok_or(StoreError::Closed)?.end_alone(fingerprint)).await },

@@ -31,7 +31,7 @@ use super::rows;
 use super::sections::SERVERS;
 use super::writes::Writer;
 use crate::domain::dot::Time;
-use crate::store::abilities::VisitName;
+use crate::store::shared::VisitName;
 use crate::store::{Recovery, ResolveRace, StoreFuture};
 use crate::support::receipt::StoreError;
 

@@ -33,9 +33,6 @@ pub(crate) struct Checked {
 
 impl Commit {
     /// `None` at the end.
-    ///
-    /// # Errors
-    /// When it is cut off or damaged.
     pub(crate) fn read(input: &mut impl BufRead) -> io::Result<Option<Self>> {
         let Some(header) = Header::read(input)? else { return Ok(None) };
         let mut entries = Vec::with_capacity(RESERVED_BYTES_MAX.min(header.size_bytes as usize));
@@ -44,9 +41,6 @@ impl Commit {
     }
 
     /// Does the same in little memory.
-    ///
-    /// # Errors
-    /// When it is cut off or damaged.
     pub(crate) fn check(input: &mut impl BufRead) -> io::Result<Option<Checked>> {
         let Some(header) = Header::read(input)? else { return Ok(None) };
         let count = header.copy_entries(input, &mut io::sink())?;

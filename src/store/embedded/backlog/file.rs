@@ -107,9 +107,6 @@ impl BacklogFile {
     }
 
     /// Opens the commits for reading.
-    ///
-    /// # Errors
-    /// When the part on disk cannot be opened.
     pub(crate) fn open(&self) -> io::Result<impl Read + Seek + Send + use<>> {
         let disk = (self.disk_bytes > 0).then(|| File::open(&self.path)).transpose()?;
         Ok(Reader { file: self.clone(), disk, offset: 0 })

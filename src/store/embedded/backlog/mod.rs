@@ -22,10 +22,11 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::directory::BACKLOG_DIR;
@@ -109,8 +110,7 @@ impl Backlog {
 
     fn lock(&self) -> MutexGuard<'_, State> {
         // The holder may be waiting for the disk. After a panic, a file may lack a commit, which its reader notices.
-        let wait = |_| block_in_place(|| self.state.lock().unwrap_or_else(PoisonError::into_inner));
-        self.state.try_lock().map_err(drop).unwrap_or_else(wait)
+        self.state.try_lock().unwrap_or_else(|| block_in_place(|| self.state.lock()))
     }
 
     /// Adds the entries of a frame, each after its length. `has_room` tells whether the disk can spare another file.
@@ -231,9 +231,6 @@ impl Backlog {
     }
 
     /// Makes its directory.
-    ///
-    /// # Errors
-    /// When the system reports one.
     pub(crate) fn make_dir(&self) -> io::Result<()> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)
     }

@@ -44,9 +44,9 @@ impl Commits {
         let unwritten_bytes = self.unflushed_bytes(&queue) + merged_bytes;
         queue.shortages.add(work, error, unwritten_bytes);
         let refusal = queue.refusal().unwrap_or(error).clone();
-        (queue.flush_waiter, queue.frozen_waiter) = (None, None);
+        (queue.flusher.flush_waiter, queue.flusher.frozen_waiter) = (None, None);
         // After a flush, the log can use its files again.
-        queue.flush_wanted |=
+        queue.flusher.flush_wanted |=
             work == Work::Log && !self.flushed.is_reached(queue.position) && !self.are_flushes_stopped();
         self.flushed.suspend(&refusal);
         self.budget.close();
@@ -92,7 +92,7 @@ impl Commits {
             }
             _ => (error, error.to_string()),
         };
-        (queue.flush_waiter, queue.frozen_waiter) = (None, None);
+        (queue.flusher.flush_waiter, queue.flusher.frozen_waiter) = (None, None);
         let later = || StoreError::ReadOnly { kind: FailureKind::Other, reason: reason.clone() };
         let later = queue.failure.get_or_insert_with(later).clone();
         drop(queue);

@@ -1,7 +1,7 @@
 //! Decides when the memtable is flushed, and slows writers down while flushes or compactions are behind.
 
 use std::sync::atomic::Ordering;
-use std::sync::{PoisonError, mpsc};
+use std::sync::mpsc;
 use std::time::Instant;
 
 use tokio::sync::oneshot;
@@ -25,7 +25,7 @@ const RUNS_LEFT_TO_CLIENTS: usize = 12;
 impl Commits {
     /// Whether there are so many runs of new tables that nothing is flushed.
     pub(crate) fn are_flushes_stopped(&self) -> bool {
-        self.new_runs.load(Ordering::Relaxed) >= RUNS_MAX
+        self.tables.new_runs.load(Ordering::Relaxed) >= RUNS_MAX
     }
 
     /// Sets the memory in use in the budget.
@@ -40,18 +40,21 @@ impl Commits {
 
     /// The bytes of the log that are not in the tables yet.
     pub(super) fn unflushed_log_bytes(&self) -> u64 {
-        self.logged_bytes.load(Ordering::Relaxed).saturating_sub(self.flushed_log_bytes.load(Ordering::Relaxed))
+        self.log
+            .logged_bytes
+            .load(Ordering::Relaxed)
+            .saturating_sub(self.tables.flushed_log_bytes.load(Ordering::Relaxed))
     }
 
     /// Notes that the active memtable was frozen.
     pub(crate) fn note_frozen(&self) {
-        self.frozen_log_bytes.store(self.logged_bytes.load(Ordering::Relaxed), Ordering::Relaxed);
+        self.tables.frozen_log_bytes.store(self.log.logged_bytes.load(Ordering::Relaxed), Ordering::Relaxed);
     }
 
     /// Notes that the tables hold the last frozen memtable durably. It ends at `position`. The budget changes later, in
     /// [`tables_changed`](Self::tables_changed).
     pub(crate) fn note_flushed(&self, position: LogPosition) {
-        self.flushed_log_bytes.store(self.frozen_log_bytes.load(Ordering::Relaxed), Ordering::Relaxed);
+        self.tables.flushed_log_bytes.store(self.tables.frozen_log_bytes.load(Ordering::Relaxed), Ordering::Relaxed);
         self.flushed.reach(position);
     }
 
@@ -63,9 +66,9 @@ impl Commits {
     pub(crate) async fn flush_for_copy(&self) -> Result<(), StoreError> {
         let (position, last) = {
             let queue = self.queue();
-            (queue.position, queue.flush_wanted_at.filter(|_| !self.tree.tables().is_hurried()))
+            (queue.position, queue.flusher.flush_wanted_at.filter(|_| !self.tree.tables().is_hurried()))
         };
-        let interval = copy_interval(self.new_runs.load(Ordering::Relaxed));
+        let interval = copy_interval(self.tables.new_runs.load(Ordering::Relaxed));
         let rest = last.map(|last| interval.saturating_sub(last.elapsed())).filter(|rest| !rest.is_zero());
         // Another flush may take the writes meanwhile.
         let flushed = match rest {
@@ -80,7 +83,7 @@ impl Commits {
         let mut queue = self.queue();
         let position = queue.position;
         if queue.refusal().is_none() && !self.flushed.is_reached(position) {
-            (queue.flush_wanted, queue.flush_wanted_at) = (true, Some(Instant::now()));
+            (queue.flusher.flush_wanted, queue.flusher.flush_wanted_at) = (true, Some(Instant::now()));
         }
         // Without the lock, writes could resume in between, and nobody would flush.
         let flushed = self.flushed.wait(position);
@@ -97,7 +100,7 @@ impl Commits {
         if queue.is_closing || queue.refusal().is_some() {
             return false;
         }
-        (queue.flush_wanted, queue.flush_waiter) = (true, Some(waiter));
+        (queue.flusher.flush_wanted, queue.flusher.flush_waiter) = (true, Some(waiter));
         drop(queue);
         self.wake_flusher.notify_one();
         flushed.recv().is_ok()
@@ -106,7 +109,7 @@ impl Commits {
     /// Whether the flusher flushes or sweeps.
     pub(crate) fn is_flusher_busy(&self) -> bool {
         let queue = self.queue();
-        (!queue.flusher_waits || queue.is_sweeping) && !queue.is_closing && queue.refusal().is_none()
+        (!queue.flusher.is_waiting || queue.flusher.is_sweeping) && !queue.is_closing && queue.refusal().is_none()
     }
 
     /// The [slack](pacing) of a flush. Its memory is always waited for.
@@ -119,7 +122,7 @@ impl Commits {
     pub(crate) fn has_room_to_sweep(&self, queue: &Queue) -> bool {
         queue.refusal().is_none()
             && !self.budget.is_half_used()
-            && self.new_runs.load(Ordering::Relaxed) + RUNS_LEFT_TO_CLIENTS < FREE_RUNS
+            && self.tables.new_runs.load(Ordering::Relaxed) + RUNS_LEFT_TO_CLIENTS < FREE_RUNS
     }
 
     /// Whether the active memtable must be flushed now.
@@ -130,7 +133,7 @@ impl Commits {
     /// Whether the active memtable is large enough for a flush.
     fn is_full(&self, memory_use: &MemoryUse) -> bool {
         let new_log_bytes =
-            || self.logged_bytes.load(Ordering::Relaxed) - self.frozen_log_bytes.load(Ordering::Relaxed);
+            || self.log.logged_bytes.load(Ordering::Relaxed) - self.tables.frozen_log_bytes.load(Ordering::Relaxed);
         // Large tables need fewer merges. But during the flush, there must be memory for the next memtable.
         memory_use.active_bytes >= self.unflushed_size_bytes_max / 8 * 3
             || memory_use.active_bulks >= FLUSHED_BULKS_MIN
@@ -141,8 +144,8 @@ impl Commits {
     pub(crate) fn note_growth(&self, queue: &mut Queue) {
         let memory_use = self.tree.memory_use(&queue.active);
         self.update_budget(queue, &memory_use);
-        if queue.flusher_waits && self.is_flush_due(&memory_use) {
-            queue.flusher_waits = false;
+        if queue.flusher.is_waiting && self.is_flush_due(&memory_use) {
+            queue.flusher.is_waiting = false;
             self.wake_flusher.notify_one();
         }
     }
@@ -153,7 +156,7 @@ impl Commits {
         self.update_throttle(runs);
         self.long_keys.update(&self.tree);
         let queue = self.queue();
-        self.new_runs.store(runs, Ordering::Relaxed);
+        self.tables.new_runs.store(runs, Ordering::Relaxed);
         self.budget.set_behind(runs >= RUNS_BEHIND);
         self.update_budget(&queue, &self.tree.memory_use(&queue.active));
         drop(queue);
@@ -161,7 +164,7 @@ impl Commits {
     }
 
     fn update_throttle(&self, runs: usize) {
-        let mut throttle = self.throttle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut throttle = self.throttle.lock();
         let (throttle, inflow) = &mut *throttle;
         let came_per_second = inflow.look(Instant::now(), self.budget.admitted());
         self.budget.limit_rate(throttle.look(runs, came_per_second));

@@ -14,11 +14,12 @@ mod flushes;
 mod writes;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::{Instant, SystemTime};
 
 use bytes::Bytes;
 use crossbeam_utils::CachePadded;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use super::backlog::Backlog;
@@ -60,6 +61,8 @@ pub(super) struct Commits {
     /// The memory that the rows of one write may take, in bytes.
     pub(super) write_bytes_max: usize,
     queue: CachePadded<Mutex<Queue>>,
+    pub(super) log: LogProgress,
+    pub(super) tables: TableProgress,
     pub(super) wake_committer: Condvar,
     pub(super) wake_flusher: Arc<Condvar>,
     /// Permits for writes, within the memory for rows that are not in the tables yet.
@@ -68,35 +71,14 @@ pub(super) struct Commits {
     /// The number of writers that have to prepare a write again because of a sweep. No sweep ends before they have
     /// written. So no writer has to do it twice.
     overtaken_writers: AtomicUsize,
-    /// Whether the committer waits for more entries than there are.
-    pub(super) is_gathering: AtomicBool,
-    /// The number of entries that are in the log.
-    pub(super) logged_entries: AtomicU64,
-    /// The number of syncs of the log.
-    pub(super) syncs: AtomicU64,
-    /// The bytes that were written to the log since the start.
-    pub(super) logged_bytes: AtomicU64,
-    /// The value of `logged_bytes` when the last memtable was frozen.
-    frozen_log_bytes: AtomicU64,
-    pub(super) sync_timer: SyncTimer,
-    /// The duration of each sync, and the number of writes that it made durable.
-    pub(super) sync_times: Histogram,
-    pub(super) sync_writes: Histogram,
-    /// The duration of each flush and of each merge.
-    pub(super) flush_times: Histogram,
-    pub(super) merge_times: Histogram,
     /// The position up to which the tables hold everything durably.
     pub(super) flushed: Watermark,
-    /// The value of `logged_bytes` at that position.
-    flushed_log_bytes: AtomicU64,
-    /// The number of runs of new tables.
-    new_runs: AtomicUsize,
-    /// The version of the records. Receivers hear of it when writes resume.
+    /// The version of the records. Receivers are also notified when writes resume.
     pub(super) records_version: watch::Sender<u64>,
     pub(super) merge_signal: MergeSignal,
     /// The positions up to which the log is written. Receipts wait for them.
     pub(super) watermarks: Arc<Watermarks>,
-    /// Gets all that the log gets, if the server has an archive.
+    /// Gets a copy of each log entry, if the server has an archive.
     pub(super) backlog: Option<Arc<Backlog>>,
     pub(super) feed_signals: Signals,
     /// Whether the log only counts the writes, because nobody will replay it.
@@ -106,7 +88,38 @@ pub(super) struct Commits {
     pub(super) flusher_panics: AtomicBool,
 }
 
-/// The state that every write changes.
+/// What the committer has done. Other threads read it without the lock.
+#[derive(Default)]
+pub(super) struct LogProgress {
+    /// Whether the committer waits for more entries than there are.
+    pub(super) is_gathering: AtomicBool,
+    /// The number of entries that are in the log.
+    pub(super) logged_entries: AtomicU64,
+    /// The number of syncs of the log.
+    pub(super) syncs: AtomicU64,
+    /// The bytes that were written to the log since the start.
+    pub(super) logged_bytes: AtomicU64,
+    pub(super) sync_timer: SyncTimer,
+    /// The duration of each sync, and the number of writes that it made durable.
+    pub(super) sync_times: Histogram,
+    pub(super) sync_writes: Histogram,
+}
+
+/// What the flusher and the merger have done. Other threads read it without the lock.
+#[derive(Default)]
+pub(super) struct TableProgress {
+    /// The value of `logged_bytes` when the last memtable was frozen.
+    frozen_log_bytes: AtomicU64,
+    /// The value of `logged_bytes` at the position `Commits::flushed`.
+    flushed_log_bytes: AtomicU64,
+    /// The number of runs of new tables.
+    new_runs: AtomicUsize,
+    /// The duration of each flush and of each merge.
+    pub(super) flush_times: Histogram,
+    pub(super) merge_times: Histogram,
+}
+
+/// The state that every write changes, behind one lock.
 pub(super) struct Queue {
     /// The position of the last write.
     pub(super) position: LogPosition,
@@ -114,45 +127,63 @@ pub(super) struct Queue {
     pub(super) active: Arc<Memtable>,
     /// The entries that are not in the log yet.
     pub(super) frame: FrameBuilder,
-    /// The change feeds, if there are any.
-    pub(super) feeds: Option<Arc<Feeds>>,
-    pub(super) chunks: OpenChunks,
-    /// No bucket with a feed has a write after this position.
-    pub(super) feed_head: LogPosition,
-    /// The last two freezes, the later one first. The tables have the state of one of them, or that of the start.
-    pub(super) freezes: [Option<(LogPosition, SystemTime)>; 2],
+    pub(super) committer: CommitterState,
+    pub(super) flusher: FlusherState,
+    pub(super) feeds: FeedState,
     pub(super) sweeps: Sweeps,
-    /// The sequence number at which a sweep or cleanup last wrote the header of an object.
-    pub(super) swept_at: SequenceNumber,
-    /// The sequence number at which the active memtable began.
-    pub(super) frozen_at: SequenceNumber,
-    /// Whether a sweep has work. The flusher then wakes by itself for the next step.
-    pub(super) is_sweeping: bool,
     pub(super) copy: Option<ActiveCopy>,
     pub(super) transient: TransientRows,
     /// In a server, its actor and the latest time that it has written. Flushes store this as the bound of the clock.
     pub(super) last_dot: Option<Dot>,
     /// The reason why the store takes no more writes until a restart.
     pub(super) failure: Option<StoreError>,
-    /// The reasons why it takes none until the disk has room.
+    /// The reasons why the store takes no writes until the disk has free space.
     pub(super) shortages: Shortages,
     pub(super) is_closing: bool,
     /// Whether the log has all entries, and none will follow.
     pub(super) is_drained: bool,
+}
+
+/// What the committer waits for.
+#[derive(Default)]
+pub(super) struct CommitterState {
     /// While the committer waits, the number of entries that wakes it.
     pub(super) entries_wanted: Option<u32>,
-    pub(super) flusher_waits: bool,
+    /// Somebody waits until everything up to this position is synced. This sync takes place at once, even if none is
+    /// due.
+    pub(super) sync_wanted: LogPosition,
+}
+
+/// What the flusher is doing, and who waits for it.
+#[derive(Default)]
+pub(super) struct FlusherState {
+    pub(super) is_waiting: bool,
     /// Whether somebody waits for a flush.
     pub(super) flush_wanted: bool,
     /// When a backup, checkpoint or export has last asked for a flush.
     flush_wanted_at: Option<Instant>,
     /// Gets a message when the next memtable is flushed.
     pub(super) flush_waiter: Option<mpsc::Sender<()>>,
-    /// The same for the frozen memtable.
+    /// Gets a message when the frozen memtable is flushed.
     pub(super) frozen_waiter: Option<mpsc::Sender<()>>,
-    /// Somebody waits until everything up to this position is synced. This sync takes place at once, even if none is
-    /// due.
-    pub(super) sync_wanted: LogPosition,
+    /// The last two freezes, the later one first. The tables have the state of one of them, or that of the start.
+    pub(super) freezes: [Option<(LogPosition, SystemTime)>; 2],
+    /// The sequence number at which the active memtable began.
+    pub(super) frozen_at: SequenceNumber,
+    /// The sequence number at which a sweep or cleanup last wrote the header of an object.
+    pub(super) swept_at: SequenceNumber,
+    /// Whether a sweep has work. The flusher then wakes by itself for the next step.
+    pub(super) is_sweeping: bool,
+}
+
+/// The change feeds, and their open chunks.
+#[derive(Default)]
+pub(super) struct FeedState {
+    /// The change feeds, if there are any.
+    pub(super) current: Option<Arc<Feeds>>,
+    pub(super) chunks: OpenChunks,
+    /// No bucket with a feed has a write after this position.
+    pub(super) head: LogPosition,
 }
 
 impl Queue {
@@ -164,9 +195,6 @@ impl Queue {
 
 impl Commits {
     /// Commits that continue after `position`. The tree has everything up to it.
-    ///
-    /// # Errors
-    /// When the sweeps of an earlier process cannot be read.
     pub(super) fn new(
         tree: Tree,
         limits: RowLimits,
@@ -184,14 +212,10 @@ impl Commits {
             position,
             active,
             frame: FrameBuilder::default(),
-            feeds: None,
-            chunks: OpenChunks::default(),
-            feed_head: position,
-            freezes: [None; 2],
+            committer: CommitterState::default(),
+            flusher: FlusherState::default(),
+            feeds: FeedState { head: position, ..FeedState::default() },
             sweeps,
-            swept_at: SequenceNumber::default(),
-            frozen_at: SequenceNumber::default(),
-            is_sweeping: false,
             copy: None,
             transient: TransientRows::default(),
             last_dot: None,
@@ -199,13 +223,6 @@ impl Commits {
             shortages: Shortages::default(),
             is_closing: false,
             is_drained: false,
-            entries_wanted: None,
-            flusher_waits: false,
-            flush_wanted: false,
-            flush_wanted_at: None,
-            flush_waiter: None,
-            frozen_waiter: None,
-            sync_wanted: LogPosition::default(),
         };
         let flushed = Watermark::default();
         flushed.reach(position);
@@ -220,24 +237,13 @@ impl Commits {
             rules,
             write_bytes_max: usize::MAX,
             queue: CachePadded::new(Mutex::new(queue)),
+            log: LogProgress::default(),
+            tables: TableProgress::default(),
             wake_committer: Condvar::new(),
-
             budget,
             throttle: Mutex::new((Throttle::default(), Inflow::new(Instant::now()))),
             overtaken_writers: AtomicUsize::new(0),
-            is_gathering: AtomicBool::new(false),
-            logged_entries: AtomicU64::new(0),
-            syncs: AtomicU64::new(0),
-            logged_bytes: AtomicU64::new(0),
-            frozen_log_bytes: AtomicU64::new(0),
-            sync_timer: SyncTimer::default(),
-            sync_times: Histogram::new(),
-            sync_writes: Histogram::new(),
-            flush_times: Histogram::new(),
-            merge_times: Histogram::new(),
             flushed,
-            flushed_log_bytes: AtomicU64::new(0),
-            new_runs: AtomicUsize::new(0),
             records_version: watch::Sender::new(0),
             merge_signal: MergeSignal::default(),
             watermarks: Arc::new(Watermarks::new(position, false)),
@@ -264,15 +270,15 @@ impl Commits {
     pub(super) fn hasten_sync(&self) {
         if self.answers_before_sync() {
             let mut queue = self.queue();
-            queue.sync_wanted = queue.position;
+            queue.committer.sync_wanted = queue.position;
             drop(queue);
             self.wake_committer.notify_one();
         }
     }
 
     pub(super) fn queue(&self) -> MutexGuard<'_, Queue> {
-        // The lock may be poisoned. A thread that panicked has made its write either completely or not at all.
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        // A thread that panicked with the lock has made its write either completely or not at all.
+        self.queue.lock()
     }
 
     /// Notes the transient rows of a change that was prepared at `seen`, and has just been applied as `sequence`.
@@ -284,7 +290,7 @@ impl Commits {
         sequence: SequenceNumber,
     ) {
         // After a freeze, the tombstones hide rows of the frozen memtable.
-        if seen > queue.frozen_at {
+        if seen > queue.flusher.frozen_at {
             queue.transient.add(keys, sequence, queue.position);
             queue.transient.remove_unread(&self.tree, &queue.active, self.watermarks.durable.reached());
         }
@@ -308,7 +314,7 @@ impl Commits {
     }
 
     pub(super) fn durable_counts(&self) -> DurableCounts {
-        let (writes, syncs) = (self.logged_entries.load(Ordering::Relaxed), self.syncs.load(Ordering::Relaxed));
+        let (writes, syncs) = (self.log.logged_entries.load(Ordering::Relaxed), self.log.syncs.load(Ordering::Relaxed));
         DurableCounts { writes, syncs }
     }
 
@@ -322,13 +328,13 @@ impl Commits {
             Measure::new(&metrics::STORE_MEMORY_NEEDED_BYTES, self.long_keys.memory_needed_bytes()),
             Measure::new(&metrics::STORE_SWEEPS_PENDING, sweeps),
             Measure::new(&metrics::STORE_CLEANUPS_PENDING, copies + self.tree.garbage().objects.due_count()),
-            Measure::new(&metrics::STORE_SYNC_AGE, self.sync_timer.age().as_secs_f64()),
-            Measure::new(&metrics::STORE_SYNC_DURATION, self.sync_times.read(0)),
-            Measure::new(&metrics::STORE_SYNC_WRITES, self.sync_writes.read(0)),
-            Measure::new(&metrics::STORE_LOG_WRITTEN_BYTES, self.logged_bytes.load(Ordering::Relaxed)),
+            Measure::new(&metrics::STORE_SYNC_AGE, self.log.sync_timer.age().as_secs_f64()),
+            Measure::new(&metrics::STORE_SYNC_DURATION, self.log.sync_times.read(0)),
+            Measure::new(&metrics::STORE_SYNC_WRITES, self.log.sync_writes.read(0)),
+            Measure::new(&metrics::STORE_LOG_WRITTEN_BYTES, self.log.logged_bytes.load(Ordering::Relaxed)),
             Measure::new(&metrics::STORE_LOG_BYTES, self.unflushed_log_bytes()),
-            Measure::new(&metrics::STORE_FLUSH_DURATION, self.flush_times.read(0)),
-            Measure::new(&metrics::STORE_MERGE_DURATION, self.merge_times.read(0)),
+            Measure::new(&metrics::STORE_FLUSH_DURATION, self.tables.flush_times.read(0)),
+            Measure::new(&metrics::STORE_MERGE_DURATION, self.tables.merge_times.read(0)),
             Measure::new(&metrics::STORE_FLUSHES_STOPPED, self.are_flushes_stopped()),
             Measure::new(&metrics::STORE_WRITE_LIMIT, self.budget.rate_limit().unwrap_or_default()),
             Measure::new(&metrics::STORE_WRITERS_WAITING, self.budget.waiting()),
@@ -355,7 +361,7 @@ impl Commits {
 
     /// Ends the committer's wait for more entries, since no thread is about to write any.
     pub(super) fn end_gathering(&self) {
-        if self.is_gathering.load(Ordering::SeqCst) {
+        if self.log.is_gathering.load(Ordering::SeqCst) {
             // The committer holds the lock from its check until it waits. So this cannot happen between the two.
             drop(self.queue());
             self.wake_committer.notify_one();

@@ -1,8 +1,9 @@
 //! The steps of a commit, which changes one object or, in a transaction, several.
 
 use std::mem;
-use std::sync::MutexGuard;
 use std::sync::atomic::Ordering;
+
+use parking_lot::MutexGuard;
 
 use super::{Commits, OvertakenWriter, Queue};
 use crate::domain::feed::InFeeds;
@@ -49,7 +50,8 @@ impl Queue {
     /// Whether a sweep has written the header of the object that an entry changes, after `seen`.
     fn is_overtaken(&self, entry: &LogEntry, seen: SequenceNumber) -> bool {
         let Some(name) = entry.object() else { return false };
-        seen < self.swept_at && (seen < self.frozen_at || self.active.is_written_since(&row_key::name(name).row, seen))
+        seen < self.flusher.swept_at
+            && (seen < self.flusher.frozen_at || self.active.is_written_since(&row_key::name(name).row, seen))
     }
 
     /// Adds an encoded entry to the next frame. Each of its writes gets a position, and the entry has the last one.
@@ -92,9 +94,6 @@ impl Commits {
     }
 
     /// Makes writes to distinct objects with one entry of the log.
-    ///
-    /// # Errors
-    /// When none of them was made.
     pub(in crate::store::embedded) fn write_together(
         &self,
         mut entries: Vec<LogEntry>,
@@ -140,7 +139,7 @@ impl Commits {
         Ok(log_entry::compressed(encoded))
     }
 
-    /// This also removes the parts of the entry that have no effect on the object.
+    /// Finds the object that the entry changes, and removes the entry's parts that have no effect on that object.
     #[inline]
     fn find(&self, found: Option<Found>, entry: &mut LogEntry) -> Result<Base, StoreError> {
         let (view, object) = match (found, entry.object()) {
@@ -222,8 +221,8 @@ impl Commits {
     #[inline(always)]
     fn apply(&self, parts: &mut [Part<'_>], mut encoded: Vec<u8>) -> Result<LogPosition, StoreError> {
         let mut queue = self.lock_for(parts)?;
-        let has_feeds = queue.feeds.is_some();
-        if let Some(feeds) = &queue.feeds {
+        let has_feeds = queue.feeds.current.is_some();
+        if let Some(feeds) = &queue.feeds.current {
             for part in parts.iter_mut() {
                 part.feeds = part.entry.object().map(|name| feeds.covering(&name.bucket)).unwrap_or_default();
             }
@@ -248,10 +247,10 @@ impl Commits {
         let memory_use = self.tree.memory_use(&queue.active);
         self.update_budget(&queue, &memory_use);
         let count = queue.frame.count();
-        let wake_committer = queue.entries_wanted.take_if(|wanted| count >= *wanted).is_some();
-        let wake_flusher =
-            queue.flusher_waits && ((!queue.is_sweeping && self.has_sweeps(&queue)) || self.is_flush_due(&memory_use));
-        queue.flusher_waits &= !wake_flusher;
+        let wake_committer = queue.committer.entries_wanted.take_if(|wanted| count >= *wanted).is_some();
+        let wake_flusher = queue.flusher.is_waiting
+            && ((!queue.flusher.is_sweeping && self.has_sweeps(&queue)) || self.is_flush_due(&memory_use));
+        queue.flusher.is_waiting &= !wake_flusher;
         drop(queue);
         if has_feeds {
             let written = parts.iter().filter_map(|part| Some(part.feeds.feeds(&part.entry.object()?.bucket)));
@@ -302,7 +301,9 @@ impl Commits {
 fn add_feed_entries(queue: &mut Queue, parts: &mut [Part<'_>], before: LogPosition) {
     for (position, Part { entry, prepared, feeds, .. }) in (before.0 + 1..).map(LogPosition).zip(parts) {
         let Some(name) = entry.object().filter(|_| feeds.any()) else { continue };
-        feeds.entries(name).for_each(|name| queue.chunks.add(&name, entry.event(), position, &mut prepared.changes));
-        queue.feed_head = position;
+        feeds
+            .entries(name)
+            .for_each(|name| queue.feeds.chunks.add(&name, entry.event(), position, &mut prepared.changes));
+        queue.feeds.head = position;
     }
 }

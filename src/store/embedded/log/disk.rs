@@ -16,9 +16,6 @@ pub(crate) const KEPT_BUFFER_BYTES_MAX: usize = 1024 * 1024;
 pub trait Disk: Send + Sync {
     /// Makes a file, which must not exist yet. If every write to it will be synced before the next one, the file should
     /// bypass the system's cache.
-    ///
-    /// # Errors
-    /// When the system reports one.
     fn create(&self, path: &Path, is_synced_at_once: bool) -> io::Result<File>;
 
     /// Writes all bytes at an offset.
@@ -34,9 +31,6 @@ pub trait Disk: Send + Sync {
     fn sync(&self, file: &File) -> io::Result<()>;
 
     /// Puts the entries of a directory on disk.
-    ///
-    /// # Errors
-    /// When the system reports one.
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         File::open(dir)?.sync_all()
     }

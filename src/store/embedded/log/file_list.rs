@@ -45,9 +45,6 @@ impl FileList {
     }
 
     /// Reads the list of a directory. `None` if it does not exist or is damaged.
-    ///
-    /// # Errors
-    /// When the system reports one.
     pub(crate) fn read(dir: &Path) -> io::Result<Option<Self>> {
         match fs::read_to_string(dir.join(NAME)) {
             Ok(text) => Ok(Self::parse(&text)),

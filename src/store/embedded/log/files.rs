@@ -7,9 +7,10 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::{Buf, BufMut};
+use parking_lot::Mutex;
 
 use super::block;
 use super::disk::{Aligned, Disk, is_lasting, lasting};
@@ -69,9 +70,6 @@ pub(crate) struct LogFile {
 
 impl LogFiles {
     /// Makes a file, puts it on disk, and adds it to the list.
-    ///
-    /// # Errors
-    /// When the system reports one.
     pub(crate) fn make(&mut self) -> io::Result<LogFile> {
         let number = self.made;
         self.made += 1;
@@ -90,9 +88,6 @@ impl LogFiles {
     }
 
     /// Removes files from the list, and then from the disk.
-    ///
-    /// # Errors
-    /// When the system reports one.
     pub(crate) fn remove(&self, numbers: &[u64]) -> io::Result<()> {
         self.change_list(|listed| listed.retain(|number| !numbers.contains(number)))?;
         numbers.iter().try_for_each(|&number| fs::remove_file(file_path(&self.options.dir, number)))
@@ -100,7 +95,7 @@ impl LogFiles {
 
     fn change_list(&self, change: impl FnOnce(&mut BTreeSet<u64>)) -> io::Result<()> {
         // Two threads may change the list, because one of them makes the next file in advance.
-        let mut listed = self.listed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut listed = self.listed.lock();
         let mut list = FileList { log: self.options.name, numbers: listed.clone() };
         change(&mut list.numbers);
         list.write(&self.options.dir, &*self.options.disk)?;
@@ -183,34 +178,22 @@ pub(crate) fn file_path(dir: &Path, number: u64) -> PathBuf {
 }
 
 /// Whether a directory has any file of a log.
-///
-/// # Errors
-/// When the directory cannot be read.
 pub(crate) fn is_left(dir: &Path) -> io::Result<bool> {
     Ok(!entries(dir)?.is_empty())
 }
 
 /// Makes a log that has a name, and no files.
-///
-/// # Errors
-/// When the system reports one.
 pub(crate) fn write_empty(dir: &Path, name: u64, disk: &dyn Disk) -> io::Result<()> {
     fs::create_dir(dir)?;
     FileList { log: name, numbers: BTreeSet::new() }.write(dir, disk)
 }
 
 /// Puts the files of an earlier process on disk.
-///
-/// # Errors
-/// When the system reports one.
 pub(crate) fn sync(dir: &Path) -> io::Result<()> {
     files(dir)?.into_iter().try_for_each(|path| File::open(path)?.sync_data())
 }
 
 /// Removes all files of a log.
-///
-/// # Errors
-/// When the system reports one.
 pub(crate) fn remove(dir: &Path) -> io::Result<()> {
     for path in entries(dir)? {
         fs::remove_file(path)?;
@@ -219,9 +202,6 @@ pub(crate) fn remove(dir: &Path) -> io::Result<()> {
 }
 
 /// The files of a log, in the order of their numbers. The result is empty if there is no log.
-///
-/// # Errors
-/// When the directory cannot be read.
 pub(crate) fn files(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = entries(dir)?;
     files.retain(|path| path.extension().is_some_and(|extension| extension == FILE_EXTENSION));

@@ -113,9 +113,6 @@ impl FrameBuilder {
     }
 
     /// Adds a large entry. It is copied only when the frame is finished.
-    ///
-    /// # Errors
-    /// Those of [`add`](Self::add).
     pub(crate) fn add_whole(&mut self, entry: Vec<u8>) -> Result<(), StoreError> {
         self.begin_entry(entry.len())?;
         self.whole_bytes += entry.len();
@@ -157,7 +154,7 @@ impl FrameBuilder {
         self.end = None;
     }
 
-    /// Copies the large entries to their offsets. The buffer of the first becomes that of the frame.
+    /// Copies the large entries to their offsets. The first large entry's buffer becomes the frame's buffer.
     #[expect(clippy::indexing_slicing, reason = "each place is that of an entry that was added")]
     fn put_whole_in_place(&mut self, block_bytes: usize) {
         let size_bytes = self.size_bytes().next_multiple_of(block_bytes);

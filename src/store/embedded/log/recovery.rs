@@ -114,9 +114,6 @@ struct Span {
 }
 
 /// Finds the entries after `held`, the position up to which the tables are complete.
-///
-/// # Errors
-/// When the log is not the expected one, is not complete, or cannot be read.
 pub(crate) fn recover(dir: &Path, held: LogPosition, expected: ExpectedLog) -> Result<Recovered, LogError> {
     let paths = expected_files(dir, expected)?;
     let mut found = Found::default();
@@ -161,9 +158,6 @@ fn expected_files(dir: &Path, expected: ExpectedLog) -> Result<Vec<PathBuf>, Log
 
 /// Checks that no file was cut short, which would look like the end of the log. A file that does not tell its size must
 /// have `size_bytes`.
-///
-/// # Errors
-/// When a file is too short, or cannot be read.
 pub(crate) fn check_sizes(dir: &Path, expected: ExpectedLog, size_bytes: u64) -> Result<(), LogError> {
     let paths = expected_files(dir, expected)?;
     for path in &paths {
@@ -187,9 +181,6 @@ pub(crate) fn check_sizes(dir: &Path, expected: ExpectedLog, size_bytes: u64) ->
 
 /// Finds the entries after `held` that a damaged log still has. If `is_held_certain` is false, the tables may have later
 /// writes. Then only the entries after the last gap are taken, because files in reuse have outdated ones.
-///
-/// # Errors
-/// When the directory or a file cannot be read.
 pub(crate) fn salvage(
     dir: &Path,
     held: LogPosition,

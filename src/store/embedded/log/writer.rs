@@ -47,9 +47,6 @@ struct FullFile {
 
 impl Log {
     /// Makes a log in a directory that has none. `behind` is the position up to which the tables are complete.
-    ///
-    /// # Errors
-    /// When the system reports one.
     pub(crate) fn create(mut options: LogOptions, behind: LogPosition) -> io::Result<Self> {
         fs::create_dir_all(&options.dir)?;
         let block_bytes = block::size_bytes(options.disk.block_bytes(&options.dir));
@@ -113,9 +110,6 @@ impl Log {
 
     /// Reuses or deletes files whose entries the tables have durably. `held` is the position up to which the tables are
     /// complete.
-    ///
-    /// # Errors
-    /// When the system reports one.
     pub(crate) fn release(&mut self, held: LogPosition) -> io::Result<()> {
         if self.unneeded.is_empty() && self.full.front().is_none_or(|file| file.last > held) {
             return Ok(());
@@ -129,9 +123,6 @@ impl Log {
     }
 
     /// Makes sure that there is a file for the time when the current one is full.
-    ///
-    /// # Errors
-    /// When none can be made.
     pub(crate) fn secure_next_file(&mut self) -> io::Result<()> {
         self.unless_failed(|log| {
             let made = log.take_ahead()?;
@@ -231,9 +222,6 @@ impl Log {
     }
 
     /// Removes the log. Before that, the tables must have all of it durably, and must note that there is no log.
-    ///
-    /// # Errors
-    /// When the system reports one.
     pub(crate) fn remove(mut self) -> io::Result<()> {
         self.finish_ahead();
         files::remove(&self.files.options.dir)

@@ -41,9 +41,6 @@ impl StoredEntry {
     }
 
     /// Decodes the value of a row without its version.
-    ///
-    /// # Errors
-    /// When the value is damaged.
     pub(crate) fn decode(value: Bytes) -> Result<Self, StoreError> {
         Self::try_decode(value).ok_or(StoreError::Damaged { what: "map entry" })
     }
@@ -90,9 +87,6 @@ pub(crate) fn encode_pointer(whole: &Bytes) -> Bytes {
 }
 
 /// The key that a row refers to.
-///
-/// # Errors
-/// When the row is damaged.
 pub(crate) fn decode_pointer(value: Bytes) -> Result<MapKey, StoreError> {
     row_key::parse_map_entry(&row_value::content(value)?)
 }
@@ -108,9 +102,6 @@ pub(crate) fn encode_state(state: &PartitionState) -> Bytes {
 }
 
 /// Decodes a partition's row.
-///
-/// # Errors
-/// When it is damaged.
 pub(crate) fn decode_state(row: &Bytes, value: Bytes) -> Result<PartitionState, StoreError> {
     let partition = row_key::parse_map_numbers(row)?;
     let (_, mut value) = row_value::open(row, value)?;
@@ -169,9 +160,6 @@ pub(crate) fn encode_delta(delta: &MapDelta, out: &mut impl BufMut) -> Result<()
 }
 
 /// Decodes what [`encode_delta`] wrote.
-///
-/// # Errors
-/// When the bytes are damaged.
 pub(crate) fn decode_delta(bytes: Bytes) -> Result<MapDelta, StoreError> {
     try_decode_delta(bytes).ok_or(StoreError::Damaged { what: "map delta" })
 }

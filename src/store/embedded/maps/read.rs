@@ -13,9 +13,6 @@ use crate::store::maps::{PartitionState, Tombstone};
 use crate::support::receipt::StoreError;
 
 /// All partitions that have ever been written.
-///
-/// # Errors
-/// When a row cannot be read.
 pub(crate) fn partitions(view: &dyn View) -> Result<Vec<PartitionState>, StoreError> {
     let mut states = Vec::new();
     let mut visit = |row: Bytes, value| {
@@ -27,18 +24,12 @@ pub(crate) fn partitions(view: &dyn View) -> Result<Vec<PartitionState>, StoreEr
 }
 
 /// The entry of a key.
-///
-/// # Errors
-/// When the row cannot be read.
 pub(crate) fn entry(view: &dyn View, partition: Partition, key: &MapKey) -> Result<Option<MapEntry>, StoreError> {
     let stored = stored_entry(view, &row_key::map_entry(partition, key).row)?;
     Ok(stored.map(|stored| stored.entry))
 }
 
 /// The changes of a partition after a position.
-///
-/// # Errors
-/// When a row cannot be read.
 pub(crate) fn changes(
     view: &dyn View,
     partition: Partition,
@@ -63,9 +54,6 @@ pub(crate) fn changes(
 
 /// The same, or `None` if the position is so far back that this may take long. A follower that keeps up asks for a few
 /// changes thousands of times a second, and a thread for each would cost more than the read.
-///
-/// # Errors
-/// When a row cannot be read.
 pub(crate) fn last_changes(
     view: &dyn View,
     partition: Partition,
@@ -78,9 +66,6 @@ pub(crate) fn last_changes(
 }
 
 /// Keys of a partition after the row `after`.
-///
-/// # Errors
-/// When a row cannot be read.
 pub(crate) fn keys(
     view: &dyn View,
     partition: Partition,
@@ -112,9 +97,6 @@ pub(crate) fn keys(
 }
 
 /// Keys that were removed before a time, the oldest first.
-///
-/// # Errors
-/// When a row cannot be read.
 pub(crate) fn tombstones(
     view: &dyn View,
     partition: Partition,
@@ -135,18 +117,12 @@ pub(crate) fn tombstones(
 }
 
 /// The row of a key, if it exists.
-///
-/// # Errors
-/// When it cannot be read.
 pub(crate) fn stored_entry(view: &dyn View, row: &Bytes) -> Result<Option<StoredEntry>, StoreError> {
     let Some(value) = view.get(row)? else { return Ok(None) };
     StoredEntry::decode(row_value::content(value)?).map(Some)
 }
 
 /// The state of a partition, if it has ever been written.
-///
-/// # Errors
-/// When it cannot be read.
 pub(crate) fn stored_state(view: &dyn View, partition: Partition) -> Result<Option<PartitionState>, StoreError> {
     let row = row_key::map_numbers(partition);
     view.get(&row)?.map(|value| decode_state(&row, value)).transpose()

@@ -36,9 +36,6 @@ impl Names {
 
     /// The lifetime of each object, unless that requires loading more than `room` bytes of its plain values. A header
     /// is read once, however often it is named.
-    ///
-    /// # Errors
-    /// When a row cannot be read.
     pub(crate) fn lifetimes(&self, view: &TreeView, expiry: &Expiry, room: usize) -> Result<Lifetimes, StoreError> {
         let mut order: Vec<_> = self.0.iter().zip(0..).collect();
         order.dyn_sort();

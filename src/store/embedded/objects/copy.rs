@@ -33,9 +33,6 @@ pub(crate) struct CopyIds {
 
 impl CopyIds {
     /// The same row under the new id.
-    ///
-    /// # Errors
-    /// When the row is damaged.
     pub(crate) fn copy_row(self, key: &Bytes, value: Bytes) -> Result<(Bytes, Bytes), StoreError> {
         let (whole_key, content) = row_value::split(&value)?;
         let key = row_key::with_id(whole_key.unwrap_or(key), self.to);

@@ -19,9 +19,6 @@ pub(crate) fn floor_at(path: Path, dot: Dot) -> Floor {
 
 /// The floors at a path and at every field around it. Most objects have no floors. Their headers show this, so nothing
 /// is read.
-///
-/// # Errors
-/// When a row cannot be read.
 #[inline(always)]
 pub(crate) fn floors_above(
     view: &dyn View,
@@ -45,9 +42,6 @@ pub(crate) fn floors_above(
 }
 
 /// Whether the context covers the cell of a row, and the cell is at or under the path.
-///
-/// # Errors
-/// When the row is damaged.
 pub(crate) fn ends(path: &Path, context: &CausalContext, row: &Bytes, value: Bytes) -> Result<bool, StoreError> {
     let (key, mut value) = row_value::open(row, value)?;
     Ok(match row_key::parse_cell(&key)? {

@@ -100,9 +100,6 @@ impl Header {
     /// The header that was read as `stored`, with the writes that the active memtable has received since. With this,
     /// background work can change the header of a busy object under the commit lock. `None` if the object no longer has
     /// that spread data type.
-    ///
-    /// # Errors
-    /// When the row is damaged.
     pub(crate) fn latest(
         active: &Memtable,
         name: &RowKey,
@@ -243,18 +240,12 @@ impl Header {
     }
 
     /// Decodes the value of a row for a request. Packed cells are not looked at before they are used.
-    ///
-    /// # Errors
-    /// When the value is damaged.
     #[inline]
     pub(crate) fn of_row(value: &Bytes) -> Result<Self, StoreError> {
         Self::decode_part(value, row_value::split(value)?.1)
     }
 
     /// Decodes the value of a row without its version, and checks all of it.
-    ///
-    /// # Errors
-    /// When the value is damaged.
     pub(crate) fn decode(value: Bytes) -> Result<Self, StoreError> {
         let header = Self::decode_part(&value, &value)?;
         match &header.body {
@@ -272,9 +263,6 @@ impl Header {
 
     /// Whether an object is listed: whether it has a data type, or a value that is not a tombstone. `value` is that of
     /// the header's row, without its version. Listings read many headers, so this decodes only the necessary parts.
-    ///
-    /// # Errors
-    /// When the value is damaged.
     pub(crate) fn is_listed_in(value: &[u8]) -> Result<bool, StoreError> {
         Self::try_is_listed(value).ok_or(StoreError::Damaged { what: "object header" })
     }

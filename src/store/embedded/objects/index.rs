@@ -2,54 +2,26 @@
 
 use std::collections::BTreeSet;
 use std::ops::{Bound, ControlFlow};
-use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::header::Header;
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName, prefix_end};
+use crate::store::DatedPosting;
 use crate::store::embedded::tree::layers::TreeView;
 use crate::store::embedded::tree::view::{Range, View};
 use crate::store::embedded::{row_key, row_value};
 use crate::support::receipt::StoreError;
 
 /// The postings of a range after `after`, in the order of their whole keys: see [`Ordered`].
-///
-/// # Errors
-/// When a row cannot be read.
 pub(crate) fn postings(
     view: &TreeView,
     bucket: &BucketName,
     range: &IndexRange,
     after: Option<&Posting>,
     limit: usize,
-) -> Result<Vec<Posting>, StoreError> {
-    find(view, (bucket, range, after), limit, |posting, _| posting)
-}
-
-/// The same postings, each with a time that is not after the last write of its object, if its row tells one.
-///
-/// # Errors
-/// When a row cannot be read.
-pub(crate) fn dated_postings(
-    view: &TreeView,
-    bucket: &BucketName,
-    range: &IndexRange,
-    after: Option<&Posting>,
-    limit: usize,
-) -> Result<Vec<(Posting, Option<Duration>)>, StoreError> {
-    let written = if range.term_kind().is_some() { row_value::decode_posting } else { Header::last_write_in };
-    find(view, (bucket, range, after), limit, |posting, value| (posting, written(value)))
-}
-
-/// Makes an item of each posting and the value of its row.
-fn find<T: Ord>(
-    view: &TreeView,
-    (bucket, range, after): (&BucketName, &IndexRange, Option<&Posting>),
-    limit: usize,
-    item: impl Fn(Posting, &[u8]) -> T,
-) -> Result<Vec<T>, StoreError> {
+) -> Result<Vec<DatedPosting>, StoreError> {
     // A deferred write may change any index entry of its object.
     view.outdated().check_all(row_key::scan_prefix(&row_key::bucket(bucket)))?;
     let mut found = Ordered::new(limit);
@@ -58,6 +30,7 @@ fn find<T: Ord>(
         return Ok(Vec::new());
     }
     let kind = range.term_kind();
+    let written = if kind.is_some() { row_value::decode_posting } else { Header::last_write_in };
     let mut visit = |row: Bytes, value| {
         if !found.takes(&row) {
             return Ok(ControlFlow::Break(()));
@@ -71,7 +44,7 @@ fn find<T: Ord>(
         };
         let is_wanted = range.contains(&posting) && after.is_none_or(|after| posting > *after);
         if is_wanted && (kind.is_some() || Header::is_listed_in(&value)?) {
-            found.add(&row, item(posting, &value));
+            found.add(&row, (posting, written(&value)));
         }
         Ok(if found.is_full() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     };

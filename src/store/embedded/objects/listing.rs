@@ -15,9 +15,6 @@ use crate::store::embedded::{row_key, row_value};
 use crate::support::receipt::StoreError;
 
 /// The listed keys of a bucket after `after`.
-///
-/// # Errors
-/// When a row cannot be read.
 pub(crate) fn keys(
     view: &dyn View,
     bucket: &BucketName,
@@ -44,9 +41,6 @@ pub(crate) fn keys(
 
 /// The buckets of a type after `after` that have a listed key. This looks for the first listed key of each bucket, and
 /// then jumps to the next bucket. So the cost depends on the number of buckets.
-///
-/// # Errors
-/// When a row cannot be read.
 pub(crate) fn buckets(
     view: &dyn View,
     bucket_type: &Bytes,

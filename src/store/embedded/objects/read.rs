@@ -35,9 +35,6 @@ pub(crate) struct StoredObject {
 
 impl StoredObject {
     /// Looks for an object. The result is boxed, because a write passes it on several times.
-    ///
-    /// # Errors
-    /// When its header cannot be read.
     pub(crate) fn find(view: &dyn View, name: &ObjectName) -> Result<Box<Self>, StoreError> {
         // A header is large. Filling in the box avoids moving it several times.
         let mut object = Box::new(Self { name: row_key::name(name), row: None, header: None });
@@ -59,9 +56,6 @@ pub(crate) struct Found {
 pub(crate) type Fitting<T> = Result<T, usize>;
 
 /// The object, and its selected live cells if their plain values have at most `room` bytes.
-///
-/// # Errors
-/// When a row cannot be read.
 pub(crate) fn read(
     view: &TreeView,
     name: &ObjectName,
@@ -84,9 +78,6 @@ pub(crate) fn read(
 
 /// Opens an object, to read its data type at and under a path. Its plain values, and its large rows in memory, must have at most
 /// `room` bytes.
-///
-/// # Errors
-/// When a row cannot be read.
 pub(crate) fn open(
     view: &TreeView,
     name: &ObjectName,
@@ -141,9 +132,6 @@ fn header_or_empty(view: &TreeView, name: &ObjectName) -> Result<Header, StoreEr
 }
 
 /// The state of an object in the store. Of a large plain value it has only what the header tells.
-///
-/// # Errors
-/// When a row cannot be read.
 pub(crate) fn inspect(view: &TreeView, name: &ObjectName) -> Result<ObjectState, StoreError> {
     let mut header = header_or_empty(view, name)?;
     let mut cells = Vec::new();
@@ -169,9 +157,6 @@ fn sibling_key(sibling: &SiblingEntry) -> CellKey {
 }
 
 /// The cells that [`Selection::values_and`] selects.
-///
-/// # Errors
-/// When a row cannot be read.
 pub(crate) fn values(view: &TreeView, header: &Header, register: Option<&CellKey>) -> Result<LiveCells, StoreError> {
     let mut cells = Vec::with_capacity(header.actors.len() + header.siblings.len() + usize::from(register.is_some()));
     add_presence(header, &mut cells);
@@ -183,9 +168,6 @@ pub(crate) fn values(view: &TreeView, header: &Header, register: Option<&CellKey
 }
 
 /// The cells of one register.
-///
-/// # Errors
-/// When a row cannot be read.
 #[inline]
 pub(crate) fn register(view: &TreeView, header: &Header, key: &CellKey) -> Result<Vec<Cell>, StoreError> {
     let mut cells = Vec::with_capacity(header.actors.len());
@@ -246,9 +228,6 @@ fn siblings(view: &dyn View, header: &Header, selection: &Selection, cells: &mut
 }
 
 /// One of the plain values that the header lists.
-///
-/// # Errors
-/// When it does not exist or is damaged.
 pub(crate) fn plain_value(
     view: &dyn View,
     header: &Header,

@@ -73,9 +73,6 @@ impl LiveCell<'_> {
 
 impl LiveScan {
     /// Begins a scan at and under `path`, without the cells before `from`.
-    ///
-    /// # Errors
-    /// When a floor cannot be read.
     pub(crate) fn new(view: &TreeView, header: &Header, path: Path, from: Option<CellKey>) -> Result<Self, StoreError> {
         let deepest = from.as_ref().map(|key| &key.path).filter(|at| at.is_within(&path)).unwrap_or(&path);
         let floors = match header.data_type {
@@ -88,9 +85,6 @@ impl LiveScan {
     }
 
     /// Lends the next live cells to a visitor, until it breaks.
-    ///
-    /// # Errors
-    /// When a row cannot be read, or when the visitor returns an error.
     pub(crate) fn visit(&mut self, mut visit: impl FnMut(&LiveCell<'_>) -> Flow) -> Flow {
         self.rows.visit(|key, value| match &self.filter.live(key, value)? {
             Some(cell) => visit(cell),

@@ -74,9 +74,6 @@ enum Ended {
 
 impl Sweeps {
     /// The stored sweeps.
-    ///
-    /// # Errors
-    /// When the queue cannot be read.
     pub(crate) fn load(view: &dyn View) -> Result<Self, StoreError> {
         let mut sweeps = Self::default();
         let scanned = view.scan(Range::prefix(row_key::queues()), &mut |row, value| {
@@ -105,7 +102,7 @@ impl Sweeps {
         }
     }
 
-    /// Does the same, but the sweep takes the next turn.
+    /// Adds a sweep that takes the next turn.
     pub(crate) fn add_first(&mut self, queued: Queued) {
         if self.rows.insert(queued.0.clone()) {
             self.waiting.push_front(Sweep { queued, ended_at_start: None, behind: None });
@@ -137,9 +134,6 @@ impl Step {
     /// Returns the rows that the step changes, and its outcome. `active` must have all writes since the step was
     /// prepared. `writers_wait` means that a sweep has forced a writer to prepare its write again. No sweep may change a
     /// header before this writer has written.
-    ///
-    /// # Errors
-    /// When the header is damaged.
     pub(crate) fn apply(
         self,
         sweeps: &mut Sweeps,
@@ -187,9 +181,6 @@ impl Sweep {
     }
 
     /// Reads the next rows, and prepares their deletion.
-    ///
-    /// # Errors
-    /// When a row cannot be read.
     pub(crate) fn prepare(mut self, view: &TreeView, rows_max: usize) -> Result<Step, StoreError> {
         let (key, value) = row_value::open(&self.queued.0, self.queued.1.clone())?;
         let (data_type, path) = row_key::parse_queue(&key)?;

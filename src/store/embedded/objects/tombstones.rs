@@ -5,10 +5,10 @@ use bytes::Bytes;
 use super::header::Header;
 use crate::domain::context::CausalContext;
 use crate::domain::key::ObjectName;
-use crate::store::TombstonePage;
 use crate::store::embedded::tree::layers::TreeView;
 use crate::store::embedded::tree::view::Range;
 use crate::store::embedded::{row_key, row_value};
+use crate::store::local::TombstonePage;
 use crate::support::receipt::StoreError;
 
 /// One call reads at most this many headers, and ends with the one that reaches this size.

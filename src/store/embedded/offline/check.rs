@@ -18,9 +18,6 @@ use crate::store::embedded::tree::table_files::TableFiles;
 use crate::store::embedded::tree::table_list::FILES_DIR;
 
 /// Checks a directory. Returns whether it is sound. If not, the observer has heard why.
-///
-/// # Errors
-/// When it is no data directory of this format, is in use, or cannot be read for another reason than damage.
 pub(crate) fn check(
     options: &EmbeddedOptions,
     partitions: Partitions,
@@ -43,9 +40,6 @@ pub(super) fn failed(dir: &Path, reason: impl ToString) -> OpenError {
 }
 
 /// Makes sure that a directory has data of the current format. Returns the fault of the file that says so, if any.
-///
-/// # Errors
-/// When it has other data, or none.
 pub(crate) fn current_format(dir: &Path) -> Result<Option<FileFault>, OpenError> {
     directory::refuse_half_restored(dir)?;
     let has_tables = dir.join(TABLES_DIR).join(FILES_DIR).is_dir();

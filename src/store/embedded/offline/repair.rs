@@ -68,9 +68,6 @@ pub(crate) enum Repaired {
 }
 
 /// Repairs a directory. The observer hears of everything that is lost or may be older.
-///
-/// # Errors
-/// Those of a [check](super::check()), and when the new tables cannot be written.
 pub(crate) fn repair(
     store: &EmbeddedOptions,
     options: &RepairOptions,

@@ -14,9 +14,6 @@ use crate::store::embedded::tree::layers::TreeView;
 use crate::support::file_lock::FileLock;
 
 /// All that a start would find. No server can start until the snapshot is dropped.
-///
-/// # Errors
-/// When it is no complete data directory of this format, or is in use.
 pub(crate) fn snapshot(options: &EmbeddedOptions) -> Result<Box<dyn Snapshot>, OpenError> {
     snapshot_under(options, directory::lock_shared(&options.dir)?)
 }

@@ -19,7 +19,7 @@ use crate::store::embedded::tree::ingest::Ingest;
 use crate::store::embedded::tree::layers::TreeView;
 use crate::store::embedded::tree::tables::Tables;
 use crate::store::embedded::unsecured;
-use crate::store::{BulkLoad, Snapshot, StoreBase};
+use crate::store::{BulkLoad, Control, Snapshot};
 use crate::support::file_lock::FileLock;
 
 /// Enough for the replay of an archive to go on while a large value is flushed.
@@ -42,9 +42,6 @@ impl Staging {
     }
 
     /// Locks the directory, and makes it if there is none.
-    ///
-    /// # Errors
-    /// When it is in use, or has foreign files.
     pub(crate) fn claim(options: EmbeddedOptions) -> Result<Self, OpenError> {
         let dir = &options.dir;
         // If this fails, the claim tells why.
@@ -57,9 +54,6 @@ impl Staging {
     }
 
     /// The store that is there now, if any.
-    ///
-    /// # Errors
-    /// When it cannot be read.
     pub(crate) fn present(&self) -> Result<Option<Box<dyn Snapshot>>, OpenError> {
         match directory::read_format(&self.options.dir)? {
             Format::None => Ok(None),
@@ -68,9 +62,6 @@ impl Staging {
     }
 
     /// Deletes the present store and any earlier attempt, and has `fill` make the tables of the new one.
-    ///
-    /// # Errors
-    /// The outer one, when the directory cannot be written.
     pub(crate) fn load<T, E>(
         &self,
         fill: impl FnOnce(&mut dyn BulkLoad) -> Result<T, E>,
@@ -96,9 +87,6 @@ impl Staging {
     }
 
     /// Opens the new store, once it is [loaded](Self::load).
-    ///
-    /// # Errors
-    /// When the directory cannot be written.
     pub(crate) fn open(&self) -> Result<EmbeddedStore, OpenError> {
         EmbeddedStore::open(EmbeddedOptions {
             dir: self.options.dir.join(STAGING_DIR),
@@ -122,9 +110,6 @@ impl Staging {
     }
 
     /// Closes the new store, and makes it that of the directory.
-    ///
-    /// # Errors
-    /// When its tables lack writes, or cannot be moved.
     pub(crate) fn commit(self, store: &EmbeddedStore) -> Result<(), OpenError> {
         store.close();
         if let Some(failure) = store.failure() {

@@ -91,6 +91,6 @@ async fn a_flush_for_a_copy_does_not_follow_right_after_another() {
     bench.update(&object("k"), None, &Path::root(), &[1]).unwrap();
     for is_wanted in [true, false] {
         assert!(futures_util::poll!(Box::pin(bench.commits.flush_for_copy())).is_pending());
-        assert_eq!(std::mem::take(&mut bench.commits.queue().flush_wanted), is_wanted);
+        assert_eq!(std::mem::take(&mut bench.commits.queue().flusher.flush_wanted), is_wanted);
     }
 }

@@ -136,7 +136,7 @@ impl History {
         wait_until(|| {
             let queue = commits.queue();
             commits.wake_flusher.notify_one();
-            !queue.is_sweeping && !commits.has_sweeps(&queue)
+            !queue.flusher.is_sweeping && !commits.has_sweeps(&queue)
         });
         wait_until(|| commits.flush_now());
         let (view, is_data) = (tree.view(), |(key, _): &(Bytes, Bytes)| !key.starts_with(row_key::own()));

@@ -6,7 +6,7 @@ use fastrand::Rng;
 use super::super::objects::header::Body;
 use super::*;
 use crate::domain::content::Content;
-use crate::domain::datatype::update::{Request, resolve};
+use crate::domain::datatype::update::{UpdateInput, resolve};
 use crate::domain::datatype::value::{Folder, ValueBuilder, ValueSink};
 use crate::domain::datatype::{DataType, FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation, Value};
 use crate::store::encoding::varint::put_string;
@@ -111,7 +111,7 @@ async fn all_layouts_give_the_same_values_and_contexts() {
                 }
                 2 if let Some(late) = random.choice(&deltas) => Delta::merging(dot, late.puts.clone(), vec![]),
                 _ => {
-                    let request = Request {
+                    let request = UpdateInput {
                         dot,
                         assigned: dot.time,
                         context: random.bool().then_some(context),
@@ -149,7 +149,7 @@ fn a_map_of_four_fields_and_ten_members_takes_at_most_250_bytes_in_a_table() {
         ];
         let updates = updates.map(|(name, operation)| FieldUpdate { name: name.into(), operation }).into();
         let dot = Dot { actor: ACTOR, time: Time((1 << 50) + key + member * 3_600_000_000) };
-        let request = Request { dot, assigned: dot.time, context: None, hll_precision: 14 };
+        let request = UpdateInput { dot, assigned: dot.time, context: None, hll_precision: 14 };
         let operation = Operation::Map(MapOperation { updates, ..MapOperation::default() });
         let delta = resolve(operation, request, LiveCells::default(), false).unwrap();
         bench.write(&ObjectName { key: format!("key{key}").into(), ..object("") }, delta).unwrap();

@@ -282,7 +282,8 @@ impl Model {
     pub(super) fn postings(&self) -> Result<Vec<Posting>, StoreError> {
         let all =
             IndexRange::Terms { index: "i_bin".into(), from: Term::Binary("0".into()), to: Term::Binary("a".into()) };
-        index::postings(&self.tree().view(), &Item::Object(0).name().bucket, &all, None, usize::MAX)
+        let found = index::postings(&self.tree().view(), &Item::Object(0).name().bucket, &all, None, usize::MAX)?;
+        Ok(found.into_iter().map(|(posting, _)| posting).collect())
     }
 
     /// Reads every item that was ever written, the listing, the index, and the changes of the Atomix map.

@@ -36,7 +36,6 @@ pub(crate) struct Prepared {
     pub(crate) transient: Vec<Bytes>,
     /// The sweeps that these changes need.
     pub(crate) queued: Vec<Queued>,
-    /// The sequence number.
     pub(crate) seen: SequenceNumber,
     /// The serial number of the latest expiry rule that the write knew.
     pub(crate) ruled_by: u64,

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
-use std::sync::{Mutex, PoisonError};
 
 use lsm_tree::Table;
+use parking_lot::Mutex;
 use rustix::io::Errno;
 
 use crate::support::receipt::{FailureKind, StoreError};
@@ -21,7 +21,7 @@ impl DamagedTables {
 
     /// Notes a damaged table, and logs it the first time. Returns the error for reads of the damaged part.
     pub(super) fn add(&self, table: &Table) -> StoreError {
-        let mut tables = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tables = self.0.lock();
         let what = *tables.entry(table.id()).or_insert_with(|| {
             let file = table.path.display();
             tracing::error!(%file, "a table is damaged: until you run `ombak repair`, any request that reads the \
@@ -34,7 +34,7 @@ impl DamagedTables {
 
     /// The files of those tables that are damaged.
     pub(super) fn among<'a>(&self, tables: impl Iterator<Item = &'a Table>) -> Vec<String> {
-        let damaged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let damaged = self.0.lock();
         tables.filter(|table| damaged.contains_key(&table.id())).map(file_name).collect()
     }
 }

@@ -12,9 +12,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::ops::RangeBounds;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::blocks::SHORT_KEY_BYTES_MAX;
 use super::bulk::Bulk;
@@ -93,20 +93,16 @@ impl DeletedRun {
         if !is_long && !follows_jump {
             return None;
         }
-        let target = ranges.state().report(&self.first_key, successor(key), sequence, seen)?;
+        let target = ranges.0.lock().report(&self.first_key, successor(key), sequence, seen)?;
         self.jumped_at = self.rows;
         Some(target)
     }
 }
 
 impl EmptyRanges {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Notes a put of a row that may not have been live. The row must not be visible yet.
     pub(super) fn note_put(&self, key: Bytes, sequence: SequenceNumber) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         state.cut_out(&key);
         state.shrink_to_limit();
         if key.len() > SHORT_KEY_BYTES_MAX {
@@ -120,10 +116,10 @@ impl EmptyRanges {
         state.recent_puts.push_back((sequence, key));
     }
 
-    /// Does the same for all rows of a bulk, at a cost that does not depend on their number.
+    /// Notes all rows of a bulk, at a cost that does not depend on their number.
     pub(super) fn note_bulk(&self, bulk: &Bulk, sequence: SequenceNumber) {
         let Some((first, last)) = bulk.key(0).zip(bulk.key(bulk.len().saturating_sub(1))) else { return };
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let near = state.ranges.range::<[u8], _>((Included(state.start_at(&first)), Included(&last[..])));
         let has_row = |start: &[u8], end: &[u8]| bulk.position(Included(start)) < bulk.position(Included(end));
         let hit: Vec<_> = near.filter(|(start, it)| has_row(start, &it.end)).map(|(start, _)| start.clone()).collect();
@@ -135,7 +131,7 @@ impl EmptyRanges {
 
     #[cfg(test)]
     pub(crate) fn is_within_limit(&self) -> bool {
-        let state = self.state();
+        let state = self.0.lock();
         let size_bytes: usize = state.ranges.iter().map(|(start, range)| range.size_bytes(start)).sum();
         size_bytes == state.size_bytes && size_bytes <= SIZE_BYTES_MAX
     }

@@ -45,9 +45,6 @@ struct Stream<'a> {
 
 impl<'a> Ingest<'a> {
     /// Both `tables` and `scratch` must be empty. `tree` is that of `tables`.
-    ///
-    /// # Errors
-    /// When the system cannot start a thread.
     pub(crate) fn new(tables: &'a Tables, tree: &'a AnyTree, scratch: &'a Tables) -> io::Result<Self> {
         tables.hurry();
         scratch.hurry();
@@ -55,8 +52,6 @@ impl<'a> Ingest<'a> {
         Ok(Self { tables, tree, streams, writeback, scratch, unsorted, unsorted_bytes: 0, large_values: 0 })
     }
 
-    /// # Errors
-    /// When tables cannot be written.
     pub(crate) fn put(&mut self, key: Bytes, mut value: Bytes) -> Result<(), StoreError> {
         if pieces::is_large(&value) {
             self.large_values += 1;
@@ -103,9 +98,6 @@ impl<'a> Ingest<'a> {
     }
 
     /// Makes all rows durable.
-    ///
-    /// # Errors
-    /// When tables cannot be written.
     pub(crate) fn finish(mut self) -> Result<(), StoreError> {
         self.flush_scratch()?;
         self.writeback.finish().map_err(|error| tables_error(error.into()))?;

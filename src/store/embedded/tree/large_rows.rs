@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 /// A row is large if its value has more bytes than this.
 const LARGE_BYTES: usize = 1024 * 1024;
@@ -18,7 +19,7 @@ impl LargeRows {
     #[inline]
     pub(super) fn note(&self, key: &Bytes, value_bytes: usize) {
         if value_bytes > LARGE_BYTES {
-            let mut rows = self.0.get_or_init(Mutex::default).lock().unwrap_or_else(PoisonError::into_inner);
+            let mut rows = self.0.get_or_init(Mutex::default).lock();
             let size_bytes = rows.entry(key.clone()).or_default();
             *size_bytes = value_bytes.max(*size_bytes);
         }
@@ -31,7 +32,7 @@ impl LargeRows {
     /// The size of those whose keys begin with a prefix, in bytes.
     pub(super) fn bytes_under(&self, prefix: &[u8]) -> usize {
         let Some(rows) = self.0.get() else { return 0 };
-        let rows = rows.lock().unwrap_or_else(PoisonError::into_inner);
+        let rows = rows.lock();
         let from = rows.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded));
         from.take_while(|(key, _)| key.starts_with(prefix)).map(|(_, size_bytes)| size_bytes).sum()
     }

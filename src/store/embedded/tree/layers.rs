@@ -38,7 +38,6 @@ const PAGE_BYTES: usize = 1024 * 1024;
 /// The layers for all reads from a sequence number on.
 #[derive(Clone)]
 pub(crate) struct Layers {
-    /// The sequence number.
     pub(crate) since: SequenceNumber,
     pub(crate) counters: Arc<Counters>,
     pub(crate) garbage: Arc<Garbage>,
@@ -229,9 +228,6 @@ impl TreeView {
     }
 
     /// Reads the next rows of a range. Unlike a scan, this does a limited amount of work however many rows are deleted.
-    ///
-    /// # Errors
-    /// When a row cannot be read.
     pub(crate) fn page(&self, range: Range, after: Option<&[u8]>, rows_max: usize) -> Result<Page, StoreError> {
         let mut rows = self.iter(after.into_iter().fold(range, Range::after));
         (rows.yields_deleted, rows.object) = (true, None);
@@ -275,9 +271,6 @@ impl TreeView {
     }
 
     /// Does the same as [`View::scan`], but only lends the rows.
-    ///
-    /// # Errors
-    /// The same.
     pub(crate) fn visit(
         &self,
         range: Range,
@@ -401,7 +394,7 @@ impl TreeRows {
         }))
     }
 
-    /// The same for a scan that serves no request.
+    /// The next row of a scan that serves no request.
     pub(crate) fn next_uncounted(&mut self) -> Result<Option<(Bytes, Bytes)>, StoreError> {
         let mut row = None;
         let visited = self.visit_uncounted(|key, value| {

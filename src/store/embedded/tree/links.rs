@@ -18,9 +18,6 @@ pub(crate) struct Linked {
 
 /// Fills the new directory `to`. Nothing is synced. If a store runs on `from`, it may replace a file meanwhile: the
 /// inner error then names it.
-///
-/// # Errors
-/// When `to` cannot be written.
 pub(crate) fn link_tables(from: &Path, to: &Path) -> io::Result<Result<Linked, FileFault>> {
     fs::create_dir_all(to.join(FILES_DIR))?;
     let list = match TableList::read(from) {

@@ -8,14 +8,15 @@
 
 use std::collections::VecDeque;
 use std::ops::{Bound, ControlFlow, RangeInclusive};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::{iter, mem};
 
 use ahash::RandomState;
 use bytes::Bytes;
 use crossbeam_skiplist::SkipMap;
 use hashbrown::HashTable;
+use parking_lot::{Mutex, RwLock};
 
 use super::blocks::pinned_bytes;
 use super::bulk::Bulk;
@@ -121,17 +122,17 @@ impl Row {
     /// Reads that version in place. A writer of the row waits meanwhile.
     #[inline]
     pub(super) fn read<T>(&self, sequence: SequenceNumber, read: impl FnOnce(&Version) -> T) -> Option<T> {
-        let Versions { last, earlier, .. } = &*self.versions.read().unwrap_or_else(PoisonError::into_inner);
+        let Versions { last, earlier, .. } = &*self.versions.read();
         iter::once(last).chain(earlier.iter().rev()).find(|version| version.sequence <= sequence).map(read)
     }
 
     fn last_written(&self) -> SequenceNumber {
-        self.versions.read().unwrap_or_else(PoisonError::into_inner).last.sequence
+        self.versions.read().last.sequence
     }
 
     /// Returns whether the row was live, and whether it must be added to the ordered list again.
     fn write(&self, version: Version) -> (bool, bool) {
-        let mut versions = self.versions.write().unwrap_or_else(PoisonError::into_inner);
+        let mut versions = self.versions.write();
         let before = mem::replace(&mut versions.last, version);
         let was_live = before.value.is_some();
         versions.earlier.push(before);
@@ -140,7 +141,7 @@ impl Row {
 
     /// Frees the versions that are visible only before `oldest`. Returns the freed bytes.
     fn let_go(&self, oldest: SequenceNumber) -> usize {
-        let mut versions = self.versions.write().unwrap_or_else(PoisonError::into_inner);
+        let mut versions = self.versions.write();
         let Versions { last, earlier, .. } = &mut *versions;
         let seen_from = match last.sequence <= oldest {
             true => earlier.len(),
@@ -176,7 +177,7 @@ impl Memtable {
 
     #[inline(always)]
     fn with_row<T>(&self, hash: u64, key: &[u8], read: impl FnOnce(&Arc<Row>) -> T) -> Option<T> {
-        self.part(hash).read().unwrap_or_else(PoisonError::into_inner).find(hash, |row| row.key == key).map(read)
+        self.part(hash).read().find(hash, |row| row.key == key).map(read)
     }
 
     /// Puts or deletes a row. Sequence numbers and positions must never decrease. Returns the key if the row may have
@@ -203,7 +204,7 @@ impl Memtable {
                     self.in_order.insert(row.key.clone(), row.clone());
                 }
                 self.grow(version_bytes);
-                self.written_over().push_back((sequence, row));
+                self.written_over.lock().push_back((sequence, row));
                 // A bulk may have deleted the row since its last version.
                 (is_put && (!was_live || self.bulk_count() > 0)).then_some(key)
             }
@@ -214,7 +215,7 @@ impl Memtable {
                 let row = Arc::new(Row { key: key.clone(), versions });
                 let put_key = is_put.then(|| key.clone());
                 self.in_order.insert(key, row.clone());
-                let mut part = self.part(hash).write().unwrap_or_else(PoisonError::into_inner);
+                let mut part = self.part(hash).write();
                 part.insert_unique(hash, row, |row| self.hasher.hash_one(&row.key[..]));
                 put_key
             }
@@ -237,7 +238,7 @@ impl Memtable {
         snapshots: &[RangeInclusive<SequenceNumber>],
     ) -> bool {
         let Some(row) = self.with_row(self.hasher.hash_one(key), key, Arc::clone) else { return true };
-        let mut versions = row.versions.write().unwrap_or_else(PoisonError::into_inner);
+        let mut versions = row.versions.write();
         if versions.last.sequence != deleted_at {
             return true;
         }
@@ -264,11 +265,11 @@ impl Memtable {
         bulks.push(Linked { bulk: Arc::new(bulk), sequence, position });
         // This count changes before readers can see the bulk.
         self.bulk_count.store(bulks.len(), Ordering::Relaxed);
-        *self.bulks.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(bulks);
+        *self.bulks.write() = Arc::new(bulks);
     }
 
     fn bulks(&self) -> Arc<Vec<Linked>> {
-        self.bulks.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.bulks.read().clone()
     }
 
     /// The number of bulks. Each of them makes reads a little slower.
@@ -293,14 +294,10 @@ impl Memtable {
         self.size_bytes.store(self.size_bytes() + size_bytes, Ordering::Relaxed);
     }
 
-    fn written_over(&self) -> MutexGuard<'_, VecDeque<(SequenceNumber, Arc<Row>)>> {
-        self.written_over.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Frees some of the versions that nobody can read any more. All current and future reads must be as of `oldest` or
     /// later.
     pub(crate) fn let_go(&self, oldest: SequenceNumber) {
-        let mut written_over = self.written_over();
+        let mut written_over = self.written_over.lock();
         let mut freed_bytes = 0;
         for _ in 0..ROWS_LET_GO_MIN.max(written_over.len() / ROWS_LET_GO_PART) {
             let Some((_, row)) = written_over.pop_front_if(|(sequence, _)| *sequence <= oldest) else { break };
@@ -543,7 +540,7 @@ mod tests {
                 }
                 memtable.let_go(SequenceNumber(sequence));
             }
-            memtable.written_over().len()
+            memtable.written_over.lock().len()
         });
         assert!(waiting[1] < waiting[0] * 11 / 10, "{waiting:?}");
     }

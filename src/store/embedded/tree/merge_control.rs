@@ -3,10 +3,11 @@
 
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use lsm_tree::compaction::filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::pieces::{Collector, Owners};
 use super::writeback::{Syncs, Writeback};
@@ -54,7 +55,7 @@ impl MergeControl {
     }
 
     pub(super) fn current(&self) -> MutexGuard<'_, Current> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+        self.current.lock()
     }
 
     pub(super) fn note_new_runs(&self, runs: usize) {
@@ -112,6 +113,9 @@ struct MergeFilter {
     writeback: Writeback,
     pacer: Pacer,
 }
+
+/// A panic in a merge fails the store, so no later merge sees a half-made change.
+impl std::panic::RefUnwindSafe for MergeFilters {}
 
 impl Factory for MergeFilters {
     fn name(&self) -> &str {

@@ -22,7 +22,7 @@ use super::view::Range;
 use super::writeback::PIECE_BYTES;
 use crate::support::receipt::StoreError;
 use crate::support::sorting::DynSort;
-use crate::support::telemetry::background;
+use crate::support::telemetry::registry;
 
 /// The number of new runs at which they are merged. Older tables are written again in the same merge. So with a larger
 /// number, merges write less, but a look-up reads the filter of each run.
@@ -70,9 +70,6 @@ impl Tables {
     }
 
     /// Merges all tables into one run, without old versions and deleted rows. Returns false if the merge ended early.
-    ///
-    /// # Errors
-    /// Those of [`merge_some`](Self::merge_some).
     pub(crate) fn merge_all(&self, priority: Priority) -> Result<bool, StoreError> {
         self.run_merge(priority, |set| self.merge_into_one_run(set))
     }
@@ -97,7 +94,7 @@ impl Tables {
         self.set_block_size(self.sizing.block_bytes(&self.current()));
         let _owners = self.owners.know(self.tree());
         let (version, first_id) = (self.tree().current_version().id(), self.next_id());
-        let _job = background::begin("compaction");
+        let _job = registry::begin_job("compaction");
         let merged = self.space().compacting(|| self.write_files(|| merge(&self.current())));
         self.control.syncs.set_paused(false);
         if let Err(error) = merged? {

@@ -43,13 +43,14 @@ mod writeback;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 use std::{iter, mem, thread};
 
 use bytes::Bytes;
 use crossbeam_utils::CachePadded;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use self::changes::Changes;
 use self::counts::{Counters, RowCounts};
@@ -154,13 +155,13 @@ impl Tree {
     }
 
     fn layers(&self) -> Arc<Layers> {
-        self.0.layers.read().unwrap_or_else(PoisonError::into_inner).current.clone()
+        self.0.layers.read().current.clone()
     }
 
     /// Begins a generation of layers, and frees earlier ones that nobody reads. Returns the earliest sequence number
     /// that anybody reads now or later.
     fn begin_generation(&self, change: impl FnOnce(&mut Layers)) -> SequenceNumber {
-        let mut generations = self.0.layers.write().unwrap_or_else(PoisonError::into_inner);
+        let mut generations = self.0.layers.write();
         let mut next = Layers { since: self.last_sequence(), ..Layers::clone(&generations.current) };
         change(&mut next);
         let since = next.since;
@@ -178,14 +179,14 @@ impl Tree {
     /// The current rows.
     pub(crate) fn view(&self) -> TreeView {
         // The lock ensures that the sequence number belongs to this generation.
-        let generations = self.0.layers.read().unwrap_or_else(PoisonError::into_inner);
+        let generations = self.0.layers.read();
         TreeView::new(generations.current.clone(), self.last_sequence())
     }
 
     /// The earlier sequence numbers at which readers may still be reading.
     fn open_snapshots(&self) -> Vec<RangeInclusive<SequenceNumber>> {
         self.begin_generation(|_| {});
-        let generations = self.0.layers.read().unwrap_or_else(PoisonError::into_inner);
+        let generations = self.0.layers.read();
         generations.earlier.iter().map(|(layers, until)| layers.since..=*until).collect()
     }
 
@@ -325,9 +326,6 @@ impl Tree {
 
     /// Writes a frozen memtable and the store's metadata to the tables. All of this is durable when this returns.
     /// `metadata` gets the bytes of [garbage](Garbage). `slack` [paces](crate::store::pacing) the flush.
-    ///
-    /// # Errors
-    /// Those of [`Tables::flush`].
     pub(crate) fn flush(
         &self,
         frozen: &Arc<Memtable>,
@@ -403,7 +401,7 @@ impl Tree {
     }
 
     fn replaced(&self) -> MutexGuard<'_, Replaced> {
-        self.0.replaced.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.replaced.lock()
     }
 
     /// Makes the current tables visible for readers.
@@ -413,10 +411,10 @@ impl Tree {
 
     /// Makes the current tables visible for readers, and changes other layers in the same step.
     fn publish(&self, change: impl FnOnce(&mut Layers)) {
-        let _publishing = self.0.publishing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _publishing = self.0.publishing.lock();
         let stored = Arc::new(self.0.tables.current());
         #[cfg(test)]
-        self.0.layouts.lock().unwrap().push(self.0.tables.layout());
+        self.0.layouts.lock().push(self.0.tables.layout());
         let mut before = None;
         self.begin_generation(|layers| {
             before = Some(mem::replace(&mut layers.stored, stored));
@@ -433,7 +431,7 @@ impl Tree {
     /// The layouts that the tables have had since the last call.
     #[cfg(test)]
     pub(crate) fn take_layouts(&self) -> Vec<tables::Layout> {
-        mem::take(&mut self.0.layouts.lock().unwrap())
+        mem::take(&mut self.0.layouts.lock())
     }
 
     /// Frees everything that readers no longer need, and deletes the files of merged tables. Returns whether readers

@@ -12,11 +12,12 @@
 
 use std::iter;
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
 use lsm_tree::compaction::filter::{ItemAccessor, Verdict};
 use lsm_tree::{AbstractTree, AnyTree, SeqNo};
+use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::view::{Range, bound_key};
@@ -66,9 +67,6 @@ impl Head {
     }
 
     /// Joins the rows in that range. `None` if one is missing.
-    ///
-    /// # Errors
-    /// When one cannot be read.
     pub(super) fn join(
         self,
         mut next: impl FnMut() -> Result<Option<(Bytes, Bytes)>, StoreError>,
@@ -133,9 +131,6 @@ pub(super) fn cut(owner: Bytes, value: Bytes, number: u64) -> (Bytes, impl Itera
 
 /// The rows of a flush as the tables get them, in order. Large values are not kept until their pieces are due,
 /// because they may be far larger than the bulk that they come from. `read_again` must return the same value for a key.
-///
-/// # Errors
-/// When the system gives no random numbers.
 pub(super) fn split(
     rows: impl Iterator<Item = Row>,
     read_again: impl Fn(&[u8]) -> Bytes + Copy,
@@ -173,7 +168,7 @@ pub(super) struct KnownOwners(Owners);
 
 impl Owners {
     fn replace(&self, tables: Option<AnyTree>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = tables;
+        *self.0.lock() = tables;
     }
 
     pub(super) fn know(&self, tables: AnyTree) -> KnownOwners {
@@ -182,7 +177,7 @@ impl Owners {
     }
 
     pub(super) fn collector(&self) -> Collector {
-        Collector { tables: self.0.lock().unwrap_or_else(PoisonError::into_inner).clone(), last: None }
+        Collector { tables: self.0.lock().clone(), last: None }
     }
 }
 
@@ -200,8 +195,6 @@ pub(super) struct Collector {
 }
 
 impl Collector {
-    /// # Errors
-    /// When the row cannot be read.
     pub(super) fn verdict(&mut self, row: &ItemAccessor<'_>) -> lsm_tree::Result<Verdict> {
         let Some(id @ [MARK, ..]): Option<&Id> = row.key().first_chunk() else { return Ok(Verdict::Keep) };
         let is_live = match self.last {

@@ -3,7 +3,9 @@
 //! A scan holds the memtables of its moment. When the tree frees one, it *detaches* the scans that still hold it: they
 //! get a [copy](super::kept_rows) of what they have yet to read there. So each shows the same moment, and writers get the memory.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// All such scans of a tree, and some that have ended.
 pub(crate) struct Resting<S>(Mutex<Vec<Weak<Mutex<S>>>>);
@@ -13,7 +15,7 @@ pub(crate) struct RestingScan<S>(Arc<Mutex<S>>);
 
 /// A panic of a visitor ends its scan, and the list is sound at any time.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 impl<S> Default for Resting<S> {

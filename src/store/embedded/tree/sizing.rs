@@ -6,10 +6,10 @@
 use std::collections::HashMap;
 use std::fs::File;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use lsm_tree::table::{Block, DataBlock};
 use lsm_tree::{CompressionType, SeqNo, Table};
+use parking_lot::Mutex;
 
 use super::blocks::{BLOCK_SIZE_BYTES, SHORT_KEY_BYTES_MAX};
 use super::table_set::TableSet;
@@ -63,7 +63,7 @@ impl Sizing {
 
     /// The store memory with which these tables could have blocks of the usual size. This reads the end of new tables.
     pub(crate) fn memory_needed_bytes(&self, set: &TableSet) -> u64 {
-        let mut known = self.usual_indexes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.usual_indexes.lock();
         let of_table = |table: &Table| known.get(&table.id()).copied().unwrap_or_else(|| usual_index_bytes(table));
         *known = set.tables().map(|table| (table.id(), of_table(table))).collect();
         known.values().sum::<u64>() * INDEXES_PART

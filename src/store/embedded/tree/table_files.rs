@@ -31,7 +31,6 @@ pub(crate) struct TableFiles {
     pub(crate) faults: Vec<FileFault>,
 }
 
-/// One of the tables.
 pub(super) struct TableFile {
     pub(super) path: PathBuf,
     pub(super) listed: Listed,
@@ -190,9 +189,6 @@ fn open_table(
 }
 
 /// Compares a whole file with its checksum.
-///
-/// # Errors
-/// When it has another one, or cannot be read.
 pub(super) fn verify_file(path: &Path, checksum: u128, advance: &dyn Fn(u64)) -> io::Result<()> {
     let (mut file, mut hasher, mut piece) = (File::open(path)?, Xxh3Default::new(), vec![0; PIECE_BYTES]);
     while let read @ 1.. = file.read(&mut piece)? {

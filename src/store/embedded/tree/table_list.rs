@@ -23,7 +23,6 @@ pub(super) const CURRENT: &str = "current";
 /// The table of contents of a list or table has a few short entries.
 const CONTENTS_BYTES_MAX: u64 = 4096;
 
-/// A list of tables.
 pub(super) struct TableList {
     pub(super) version: u64,
     /// The tables, run by run.
@@ -45,9 +44,6 @@ pub(super) struct Listed {
 
 impl TableList {
     /// The current list of a directory.
-    ///
-    /// # Errors
-    /// When one of its two files is not as it was written.
     pub(super) fn read(dir: &Path) -> Result<Self, FileFault> {
         let path = dir.join(CURRENT);
         let current = fs::read(&path).map_err(|error| FileFault::of_read(&path, error))?;
@@ -106,9 +102,6 @@ fn decode(file: &[u8]) -> Option<Vec<Listed>> {
 
 /// Verifies the table of contents at the end of a list or table. The crate `sfa` allocates memory by a number in it
 /// before it looks at the checksum, so one wrong bit could end the process.
-///
-/// # Errors
-/// When it is damaged, or cannot be read.
 pub(super) fn verify_contents(path: &Path) -> io::Result<()> {
     let file = File::open(path)?;
     let mut trailer = [0; 32];

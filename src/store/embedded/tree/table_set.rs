@@ -103,17 +103,11 @@ impl TableSet {
     }
 
     /// The value of a row.
-    ///
-    /// # Errors
-    /// When a table cannot be read.
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         self.row(key)?.map(|row| self.whole(row)).transpose()
     }
 
     /// The value that a row stands for. If it lacks a piece, this is the row itself, which nothing decodes.
-    ///
-    /// # Errors
-    /// When a table cannot be read.
     #[inline]
     pub(super) fn whole(&self, row: Bytes) -> Result<Bytes, StoreError> {
         let Some(head) = Head::of(&row) else { return Ok(row) };
@@ -122,9 +116,6 @@ impl TableSet {
     }
 
     /// A row as the tables have it: a value, or the [head](Head) of a large one.
-    ///
-    /// # Errors
-    /// When a table cannot be read.
     pub(super) fn row(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         let hash = Filter::get_hash(key);
         self.disk_waits.measure(|| {

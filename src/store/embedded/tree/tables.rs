@@ -9,8 +9,8 @@
 use std::collections::HashSet;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use lsm_tree::config::{
@@ -21,6 +21,7 @@ use lsm_tree::{
     AbstractTree, AnyTree, Cache, CompressionType, Config, DescriptorTable, InternalValue, SequenceNumberCounter,
     Table, ValueType,
 };
+use parking_lot::Mutex;
 
 use super::blocks::BLOCK_SIZE_BYTES;
 use super::damage::{DamagedTables, is_damage, tables_error};
@@ -43,7 +44,7 @@ use crate::support::receipt::StoreError;
 /// The bits in a table's filter for each of its rows. With ten bits, one in a hundred look-ups reads a block without
 /// need.
 const FILTER_BITS_PER_ROW: f32 = 10.0;
-/// The same for new tables. A look-up may search dozens of them, so each one must be wrong less often.
+/// The size of the filters of new tables. A look-up may search dozens of them, so each one must be wrong less often.
 const NEW_FILTER_BITS_PER_ROW: f32 = 15.0;
 /// The crate stores the number of runs of a level in one byte, and does not check it.
 pub(super) const LEVEL_RUNS_MAX: usize = u8::MAX as usize;
@@ -102,9 +103,6 @@ pub struct TableCounts {
 impl Tables {
     /// Opens the tables of a directory. Without a list of tables, the crate begins anew, and it deletes all files that
     /// its list lacks. So the caller must know that the directory is new or [complete](super::table_files).
-    ///
-    /// # Errors
-    /// When the tables cannot be read.
     pub(crate) fn open(dir: &Path, cache_size_bytes: u64) -> Result<Self, StoreError> {
         remove_left_over(dir).map_err(|error| tables_error(error.into()))?;
         let cache = Arc::new(Cache::with_capacity_bytes(cache_size_bytes));
@@ -157,7 +155,7 @@ impl Tables {
     }
 
     pub(crate) fn tree(&self) -> AnyTree {
-        self.tree.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.tree.lock().clone()
     }
 
     /// Sets the block size of later merges. The crate has no call for this, and its configuration can be changed only
@@ -167,8 +165,8 @@ impl Tables {
         if self.tree().tree_config().data_block_size_policy.last() == policy.last() {
             return;
         }
-        let _no_flush = self.last_written.lock().unwrap_or_else(PoisonError::into_inner);
-        if let AnyTree::Standard(tree) = &mut *self.tree.lock().unwrap_or_else(PoisonError::into_inner)
+        let _no_flush = self.last_written.lock();
+        if let AnyTree::Standard(tree) = &mut *self.tree.lock()
             && let Some(config) = Arc::get_mut(&mut tree.0).and_then(|inner| Arc::get_mut(&mut inner.config))
         {
             config.data_block_size_policy = policy;
@@ -206,13 +204,13 @@ impl Tables {
         self.flush_paced(&mut { rows }, &|| 0.0)
     }
 
-    /// Does the same, at the pace that `slack` [allows](crate::store::pacing).
+    /// Flushes at the pace that `slack` [allows](crate::store::pacing).
     pub(super) fn flush_paced(
         &self,
         rows: &mut dyn Iterator<Item = (Bytes, Option<Bytes>)>,
         slack: &dyn Fn() -> f64,
     ) -> Result<(), StoreError> {
-        let mut last_written = self.last_written.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_written = self.last_written.lock();
         if self.tree().l0_run_count() >= LEVEL_RUNS_MAX {
             return Err(StoreError::failed("too many tables are waiting for compaction"));
         }
@@ -247,7 +245,7 @@ impl Tables {
         &self,
         rows: impl Iterator<Item = Result<(Bytes, Bytes), StoreError>>,
     ) -> Result<(), StoreError> {
-        let mut last_written = self.last_written.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_written = self.last_written.lock();
         let tree = self.tree();
         let mut ingestion = tree.ingestion().map_err(tables_error)?;
         for row in rows {
@@ -280,7 +278,7 @@ impl Tables {
         &self,
         write: impl FnOnce() -> lsm_tree::Result<T>,
     ) -> Result<lsm_tree::Result<T>, StoreError> {
-        let lock = || self.unfinished.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || self.unfinished.lock();
         let mut unfinished = lock();
         let (before, first_id) = (self.tree().current_version(), self.next_id());
         unfinished.begin(first_id, before.iter_tables().map(Table::id));

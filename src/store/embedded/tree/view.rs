@@ -11,15 +11,9 @@ use crate::support::slices::share;
 /// The rows of one moment.
 pub(crate) trait View {
     /// The value of a row.
-    ///
-    /// # Errors
-    /// When it cannot be read.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError>;
 
     /// Visits the rows of a range in order, until the visitor breaks.
-    ///
-    /// # Errors
-    /// When a row cannot be read, or when the visitor returns an error.
     fn scan(&self, range: Range, visit: &mut Visitor<'_>) -> Result<(), StoreError>;
 }
 

@@ -2,10 +2,11 @@
 //! their headers. The counts are only hints: if they are lost, the next slow scan reports its object again.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use parking_lot::{Condvar, Mutex};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::empty_ranges::JUMP_ROWS;
@@ -46,12 +47,8 @@ struct State {
 }
 
 impl WasteByObject {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn add(&self, object: &Bytes, more: Waste) {
-        let State { counts, due } = &mut *self.state();
+        let State { counts, due } = &mut *self.state.lock();
         if counts.len() >= COUNTED_OBJECTS_MAX {
             counts.retain(|_, (_, due_at)| due_at.is_none());
         }
@@ -70,13 +67,13 @@ impl WasteByObject {
     }
 
     pub(crate) fn due_count(&self) -> usize {
-        self.state().due.len()
+        self.state.lock().due.len()
     }
 
     /// Takes the next due object. It does not become due again before [`postpone`](Self::postpone) or
     /// [`reset`](Self::reset).
     pub(crate) fn take_due(&self) -> Option<(Bytes, Waste)> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let object = state.due.pop_front()?;
         self.has_due.store(!state.due.is_empty(), Ordering::Relaxed);
         let (waste, _) = *state.counts.get(&xxh3_64(&object))?;
@@ -85,11 +82,11 @@ impl WasteByObject {
 
     /// Makes an object due when its waste reaches `rows`, which may have happened already.
     pub(crate) fn postpone(&self, object: &Bytes, rows: u64) {
-        self.state().counts.entry(xxh3_64(object)).or_default().1 = Some(rows);
+        self.state.lock().counts.entry(xxh3_64(object)).or_default().1 = Some(rows);
         self.add(object, Waste::default());
     }
 
     pub(crate) fn reset(&self, object: &Bytes) {
-        self.state().counts.remove(&xxh3_64(object));
+        self.state.lock().counts.remove(&xxh3_64(object));
     }
 }

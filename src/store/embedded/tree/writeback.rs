@@ -11,10 +11,12 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::mem;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::SystemTime;
+
+use parking_lot::Mutex;
 
 /// The size of a piece for a job that has no [slack](crate::store::pacing), in bytes.
 pub(crate) const PIECE_BYTES: usize = 2 * 1024 * 1024;
@@ -65,17 +67,13 @@ impl Syncs {
         Arc::new(Self { dir: dir.to_owned(), ..Self::default() })
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Stops or resumes all syncs of pieces. Without them, each error goes to the last sync of its own table.
     pub(crate) fn set_paused(&self, is_paused: bool) {
-        self.state().is_paused = is_paused;
+        self.state.lock().is_paused = is_paused;
     }
 
     fn sync_newest(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         // A file that is not synced here is still synced at its end.
         if state.is_paused || state.find_newest(&self.dir).is_err() {
             return;
@@ -104,13 +102,10 @@ pub(crate) struct Writeback {
 
 impl Writeback {
     pub(crate) fn new(syncs: &Arc<Syncs>) -> Self {
-        Self { syncs: syncs.clone(), failures_before: syncs.state().failures, remaining_bytes: piece_bytes(1.0) }
+        Self { syncs: syncs.clone(), failures_before: syncs.state.lock().failures, remaining_bytes: piece_bytes(1.0) }
     }
 
     /// Counts bytes. After each piece, this syncs the tables that have grown, and returns true.
-    ///
-    /// # Errors
-    /// Those of [`check`](Self::check).
     pub(crate) fn note(&mut self, bytes: usize, slack: impl FnOnce() -> f64) -> io::Result<bool> {
         self.remaining_bytes = self.remaining_bytes.saturating_sub(bytes);
         if self.remaining_bytes > 0 {
@@ -124,7 +119,7 @@ impl Writeback {
     /// # Errors
     /// When a sync has failed since the work began. Its tables must not be used then.
     pub(crate) fn check(&self) -> io::Result<()> {
-        let state = self.syncs.state();
+        let state = self.syncs.state.lock();
         match state.last_failure.as_ref().filter(|_| state.failures != self.failures_before) {
             Some((kind, text)) => Err(io::Error::new(*kind, text.clone())),
             None => Ok(()),
@@ -136,7 +131,7 @@ fn piece_bytes(slack: f64) -> usize {
     (PIECE_BYTES as f64 / (1.0 + (SYNCS_TIMES_MAX - 1.0) * slack)) as usize
 }
 
-/// Does the same as a [`Writeback`] on a thread of its own, for a writer that has the disk to itself.
+/// A [`Writeback`] on a thread of its own, for a writer that has the disk to itself.
 pub(crate) struct WritebackAside {
     pieces: SyncSender<()>,
     thread: JoinHandle<io::Result<()>>,
@@ -144,8 +139,6 @@ pub(crate) struct WritebackAside {
 }
 
 impl WritebackAside {
-    /// # Errors
-    /// When the system cannot start a thread.
     pub(crate) fn start(syncs: &Arc<Syncs>) -> io::Result<Self> {
         let ((pieces, written), mut writeback) = (sync_channel(1), Writeback::new(syncs));
         let sync = move || written.iter().try_for_each(|()| writeback.note(PIECE_BYTES, || 0.0).map(drop));

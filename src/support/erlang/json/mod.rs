@@ -77,9 +77,6 @@ pub(crate) fn excerpt(term: &Term, length_max: usize) -> Result<String, RenderEr
 }
 
 /// Renders a list with these terms as JSON, in ASCII.
-///
-/// # Errors
-/// When one of them has no JSON form.
 pub(crate) fn render_list(terms: &[Term]) -> Result<String, RenderError> {
     let mut out = String::new();
     write_list(terms, &mut out, usize::MAX)?;

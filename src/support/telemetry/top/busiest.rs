@@ -1,15 +1,13 @@
 //! Counts requests by bucket, key and client while `ombak top` takes a sample. Otherwise, a request only reads a flag.
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::sketch::Sketch;
 use super::snapshot::{bucket_text, name_text};
-
-static IS_ON: AtomicBool = AtomicBool::new(false);
-/// Each server in this process takes at most one sample at a time.
-static SAMPLES: Mutex<Vec<(Arc<()>, Counts)>> = Mutex::new(Vec::new());
+use crate::support::telemetry::registry::{self, Listed};
 
 /// A bucket or an Atomix map, or a key in one of them.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -42,43 +40,30 @@ pub(super) struct Counts {
 }
 
 /// Requests are counted until this is dropped.
-pub(super) struct Counting(Arc<()>);
+pub(super) struct Counting {
+    counts: Arc<Mutex<Counts>>,
+    _listed: Listed,
+}
 
 impl Counting {
     pub(super) fn start() -> Self {
-        let id = Arc::new(());
-        let mut samples = samples();
-        samples.push((id.clone(), Counts::default()));
-        IS_ON.store(true, Ordering::Relaxed);
-        Self(id)
+        let counts = Arc::<Mutex<Counts>>::default();
+        Self { _listed: registry::add_observer(counts.clone()), counts }
     }
 
     pub(super) fn finish(self) -> Counts {
-        self.remove().unwrap_or_default()
-    }
-
-    fn remove(&self) -> Option<Counts> {
-        let mut samples = samples();
-        let at = samples.iter().position(|(id, _)| Arc::ptr_eq(id, &self.0))?;
-        IS_ON.store(samples.len() > 1, Ordering::Relaxed);
-        Some(samples.swap_remove(at).1)
+        std::mem::take(&mut self.counts.lock())
     }
 }
 
-impl Drop for Counting {
-    fn drop(&mut self) {
-        self.remove();
-    }
-}
-
-fn samples() -> MutexGuard<'static, Vec<(Arc<()>, Counts)>> {
-    SAMPLES.lock().unwrap_or_else(PoisonError::into_inner)
+fn samples() -> Vec<Arc<Mutex<Counts>>> {
+    registry::entries::<Arc<Mutex<Counts>>>()
 }
 
 /// Whether requests are being counted. Check this before you prepare the arguments of the functions below.
 #[inline]
 pub(crate) fn is_on() -> bool {
-    IS_ON.load(Ordering::Relaxed)
+    registry::has_observer::<Arc<Mutex<Counts>>>()
 }
 
 /// Counts a request for a bucket, or one item of a batch.
@@ -93,7 +78,8 @@ pub(crate) fn count_atomix(namespace: &[u8], name: &[u8], key: &[u8]) {
 
 fn count(space: &[u8], name: &[u8], key: Option<&[u8]>, is_atomix: bool) {
     let target = |key: Option<&[u8]>| Target { bucket: bucket_text(space, name), key: key.map(name_text), is_atomix };
-    for (_, counts) in samples().iter_mut() {
+    for counts in samples() {
+        let mut counts = counts.lock();
         counts.buckets.count((space, name, is_atomix), || target(None));
         if key.is_some() {
             counts.keys.count((space, name, key, is_atomix), || target(key));
@@ -106,7 +92,8 @@ pub(in crate::support::telemetry) fn count_client(
     peer: Option<SocketAddr>,
     user: Option<&str>,
 ) {
-    for (_, counts) in samples().iter_mut() {
+    for counts in samples() {
+        let mut counts = counts.lock();
         counts.clients.count((peer.map(|peer| peer.ip()), user, protocol), || Origin::of(protocol, peer, user));
     }
 }

@@ -12,7 +12,7 @@ use crate::support::sorting::DynSort;
 use crate::support::telemetry::histogram::Distribution;
 use crate::support::telemetry::measure::{Measure, Value};
 use crate::support::telemetry::metrics::{self, Metric};
-use crate::support::telemetry::{background, clients};
+use crate::support::telemetry::{clients, registry};
 
 /// The gauges of pending background work.
 static BACKLOGS: [(&Metric, &str); 7] = [
@@ -126,7 +126,7 @@ impl Interval {
     }
 
     pub(super) fn background(&self) -> Vec<BackgroundWork> {
-        let jobs = background::running().into_iter().map(|(name, began)| BackgroundWork {
+        let jobs = registry::entries::<registry::Job>().into_iter().map(|registry::Job(name, began)| BackgroundWork {
             name: name.to_owned(),
             seconds: Some(began.elapsed().as_secs_f64()),
             count: None,
@@ -146,7 +146,7 @@ pub(super) fn running() -> Vec<RunningRequest> {
     let mut oldest = Vec::new();
     for client in clients::connected() {
         for request in client.requests() {
-            let at = oldest.partition_point(|(_, other): &(_, clients::Request)| other.began <= request.began);
+            let at = oldest.partition_point(|(_, other): &(_, clients::ActiveRequest)| other.began <= request.began);
             oldest.insert(at, (client.clone(), request));
             oldest.truncate(ROWS_MAX);
         }

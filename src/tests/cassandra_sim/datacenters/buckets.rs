@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use crate::domain::cell::{Cell, Element, Payload};
 use crate::domain::props::{Property, PropsChange};
-use crate::store::{Store, StoreFuture};
+use crate::store::Objects;
+use crate::store::StoreFuture;
 use serde_json::{Value, json};
 
 use super::server::Server;
@@ -62,11 +63,10 @@ impl Bucket {
     }
 
     pub async fn create(self, server: &Server, has_feed: bool) {
-        let millis = |name: &str, time: Duration| Property::Other(name.into(), time.as_millis().to_string());
         let retention = Duration::from_secs(if has_feed { 30 * 24 * 3_600 } else { 0 });
-        let mut properties = vec![millis("changes_retention_ms", retention)];
+        let mut properties = vec![Property::ChangesRetentionMs(retention.as_millis() as u64)];
         properties.extend(self.has_maps().then(|| Property::Datatype("map".into())));
-        properties.extend(self.expires().then(|| millis("expire_after_ms", EXPIRE_AFTER)));
+        properties.extend(self.expires().then(|| Property::ExpireAfterMs(EXPIRE_AFTER.as_millis() as u64)));
         properties.extend((self == Self::LastWriteWins).then_some(Property::AllowMult(false)));
         properties.extend((self == Self::Consistent).then_some(Property::Consistent(true)));
         let buckets = server.engine.buckets();
@@ -118,7 +118,7 @@ impl Bucket {
         let reading: StoreFuture<'_, Contents> = Box::pin(async {
             let (mut snapshot, mut contents) = (server.store.snapshot().await?, Contents::new());
             snapshot.records().await?;
-            while let Some((name, mut object)) = snapshot.next().await? {
+            while let Some((name, mut object)) = snapshot.next_object().await? {
                 if name.bucket.bucket_type == format!("{self:?}") {
                     let items = contents.entry(crate::tests::text(&name.key)).or_default();
                     items.extend(object.values.all().iter().filter_map(item));

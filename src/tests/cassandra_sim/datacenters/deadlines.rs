@@ -3,15 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::domain::dot::{ActorId, Time};
 use crate::domain::props::{Property, PropsChange};
-use crate::store::cassandra::database::Slot;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::buckets::Bucket::{Maps, Siblings};
 use super::model::{CAUGHT_UP_AFTER, NOTICED_AFTER};
-use super::network::{EAST, Hints, Network, Update, WEST};
+use super::network::{EAST, Hints, Network, WEST};
 use super::server::{EPOCH, Server};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -25,7 +23,7 @@ async fn two() -> (Arc<Network>, Arc<Server>, Arc<Server>) {
 }
 
 async fn use_deadlines(server: &Server) -> Result<(), String> {
-    let properties = vec![Property::Other("expire_at_field".into(), r#""until_register""#.into())];
+    let properties = vec![Property::ExpireAtField("until_register".into())];
     server.engine.buckets().update_type("Maps".into(), PropsChange { properties }).await.map_err(|it| it.to_string())
 }
 
@@ -92,24 +90,6 @@ async fn a_conditional_update_does_not_survive_an_expiry_on_a_server_whose_clock
 }
 
 #[tokio::test(start_paused = true)]
-async fn deadlines_are_refused_while_an_earlier_release_has_a_lease_in_any_datacenter() {
-    let (network, east, _west) = two().await;
-    for side in [EAST, WEST] {
-        let holder = Some(u128::from_be_bytes(*b"feed of 0.4.0..."));
-        let bound = Time((EPOCH + network.now() + MINUTE / 6).as_micros() as u64);
-        let slot = Slot { actor: ActorId(7), holder, version: 1 << 20, bound };
-        network.write(side, Update::Slot(side, 1, slot.clone()));
-        // After the lease has ended, its server may only be stalled.
-        for _ in 0..2 {
-            assert!(use_deadlines(&east).await.unwrap_err().contains("expire_at_field cannot be set"));
-            sleep(MINUTE / 4).await;
-        }
-        network.write(side, Update::Slot(side, 1, Slot { holder: None, version: 2 << 20, ..slot }));
-    }
-    use_deadlines(&east).await.unwrap();
-}
-
-#[tokio::test(start_paused = true)]
 async fn an_ignored_removal_covers_a_map_that_has_not_arrived_yet() {
     let (network, east, west) = two().await;
     sleep(CAUGHT_UP_AFTER).await;
@@ -155,7 +135,7 @@ async fn a_conditional_update_does_not_survive_a_delete_without_its_deadline() {
 async fn a_new_sibling_does_not_revive_an_expired_value_during_a_partition() {
     let (network, east, _west) = two().await;
     Siblings.create(&east, false).await;
-    let properties = vec![Property::Other("expire_at_field".into(), r#""until""#.into())];
+    let properties = vec![Property::ExpireAtField("until".into())];
     east.engine.buckets().update_type("Siblings".into(), PropsChange { properties }).await.unwrap();
     let header = format!("X-Riak-Meta-Until: {}", (EPOCH + network.now()).as_secs() + 2);
     let put = async |header| east.request("PUT", "/types/Siblings/buckets/b/keys/k", header, &json!(1)).await.status;
@@ -171,6 +151,8 @@ async fn a_delete_does_not_delay_updates_while_it_waits_for_its_claim() {
     use_deadlines(&east).await.unwrap();
     let update = json!({"update": {"until_register": "2999-01-01T00:00:00Z"}});
     assert_eq!(post(&east, "k", update.clone()).await, 204);
+    // The new property starts a rebuild of the expiry queue, which would also delay an update.
+    sleep(MINUTE).await;
     let path = Maps.key("k");
     let (deleted, ()) = tokio::join!(east.request("DELETE", &path, None, &Value::Null), async {
         for _ in 0..50 {

@@ -241,21 +241,6 @@ async fn a_change_of_users_reports_an_unknown_outcome_if_it_cannot_be_verified()
 }
 
 #[tokio::test(start_paused = true)]
-async fn keys_without_journal_entries_are_copied_once_after_an_upgrade() {
-    let (network, east, west) = two(&[Counters], true, false).await;
-    stop(west).await;
-    network.partition();
-    add(&east, Counters, "k", 1).await;
-    network.state().replicas[EAST].partitions.retain(|partition, _| !format!("{partition:?}").contains("journal"));
-    network.heal(Hints::LOST);
-    let west = start(&network, WEST).await;
-    sleep(CAUGHT_UP_AFTER).await;
-    add(&west, Counters, "k", 1).await;
-    network.repair();
-    assert_eq!(west.get(&Counters.key("k")).await.body["value"]["writes_counter"], 1);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_queue_with_many_tombstones_keeps_concurrent_adds_and_removes() {
     let (network, east, west) = two(&[Maps], true, false).await;
     update(&east, "queue", json!({"jobs_set": {"add": ["done", "retried"]}, "n_counter": 1})).await;

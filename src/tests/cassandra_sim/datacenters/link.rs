@@ -55,7 +55,7 @@ pub struct Controls {
 pub struct Link {
     pub network: Arc<Network>,
     pub side: Side,
-    /// Without a topology, the store behaves as release 0.3.0 did.
+    /// Without a topology, the store keeps no journal.
     pub has_topology: bool,
     pub clock_ahead: Duration,
     /// Cancelled when the server's process ends. Its remaining tasks can then send nothing.

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::store::cassandra::database::Part;
+use crate::domain::dot::{ActorId, Time};
+use crate::store::cassandra::database::{Part, Slot};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -11,8 +12,8 @@ use super::buckets::Bucket::{self, Consistent, Counters, LastWriteWins, Maps, Si
 use super::buckets::{Contents, Item, Items, Mirror, SHARED_TERM, items_of};
 use super::link::Timeouts;
 use super::model::{CAUGHT_UP_AFTER, NOTICED_AFTER};
-use super::network::{EAST, Hints, LATENCY_MS, Network, Side, WEST};
-use super::server::{Response, Server};
+use super::network::{EAST, Hints, LATENCY_MS, Network, Side, Update, WEST};
+use super::server::{EPOCH, Response, Server};
 
 pub const MINUTE: Duration = Duration::from_secs(60);
 
@@ -66,7 +67,22 @@ fn journal_entries(network: &Network, side: Side) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rolling_upgrade_recovers_the_writes_of_old_servers_and_invalidates_feed_tokens() {
+async fn a_server_does_not_start_while_an_old_release_has_a_lease_in_any_datacenter() {
+    let (network, _east, _west) = two(&[Maps], true, true).await;
+    for side in [EAST, WEST] {
+        let bound = Time((EPOCH + network.now() + Duration::from_secs(10)).as_micros() as u64);
+        let slot = Slot { actor: ActorId(7), holder: Some(7), version: 3 << 20, bound };
+        network.write(side, Update::Slot(side, 1, slot));
+        sleep(Duration::from_secs(2)).await;
+        let refusal = Server::start(&network, EAST, true).await.err().unwrap();
+        assert!(refusal.contains("upgrade all servers to 0.6.0 first"), "{refusal}");
+        sleep(Duration::from_secs(10)).await;
+    }
+    start(&network, EAST).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_of_mode_recovers_the_writes_without_a_journal_and_invalidates_feed_tokens() {
     let (network, east, west) = two(&[Maps, LastWriteWins], false, true).await;
     add(&east, Maps, "deleted", 1).await;
     add(&east, Maps, "deleted-later", 1).await;

@@ -3,6 +3,7 @@
 use crate::domain::delta::Delta;
 use crate::store::cassandra::database::{Database, DatabaseError, Slot};
 use crate::store::embedded::{EmbeddedOptions, EmbeddedStore};
+use crate::store::{Control, Objects};
 
 use super::*;
 use crate::tests::cassandra_sim::cluster::Call;
@@ -181,18 +182,6 @@ async fn the_writes_of_an_earlier_release_are_removed_after_its_lease_has_ended(
     assert_eq!(world.stored(&name).await.len(), 1);
     world.pass(MINUTE + REMOVAL_TIME).await;
     assert_eq!(world.stored(&name).await, []);
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_old_server_whose_lease_has_lapsed_still_prevents_deadlines() {
-    let Servers { world, links, .. } = &Servers::start(1).await;
-    let old = Slot { actor: ActorId(1), holder: Some(u128::MAX), version: 1, bound: Time(1) };
-    assert!(links[0].put_slot(1, None, &old).await.unwrap());
-    let properties = vec![Property::Other("expire_at_field".into(), r#""until_register""#.into())];
-    let refusal = world.engines[0].buckets().set_props(object("maps", "").bucket, PropsChange { properties }).await;
-    assert!(format!("{refusal:?}").contains("slots --retire"), "{refusal:?}");
-    assert!(links[0].put_slot(1, Some(1), &Slot { holder: None, version: 2, ..old }).await.unwrap());
-    world.enable_deadlines().await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -14,22 +14,17 @@ pub(crate) const MEMBERS_MAX: u32 = 4096;
 pub struct Inspection {
     /// The bucket type of the object.
     pub bucket_type: WireBytes,
-    /// The bucket.
     pub bucket: WireBytes,
-    /// The key.
     pub key: WireBytes,
     /// The fields that lead to the part, from the outermost map on. The list is empty for the object itself.
     pub path: Vec<InspectedField>,
-    /// The question.
     pub question: Question,
 }
 
 /// A map field.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InspectedField {
-    /// Its name.
     pub name: WireBytes,
-    /// Its kind.
     pub kind: InspectedKind,
 }
 
@@ -37,15 +32,10 @@ pub struct InspectedField {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum InspectedKind {
-    /// A counter.
     Counter,
-    /// A register.
     Register,
-    /// A map.
     Map,
-    /// A flag.
     Flag,
-    /// A set.
     Set,
 }
 
@@ -103,7 +93,6 @@ pub enum Inspected {
         /// One line that says what is missing.
         reason: String,
     },
-    /// The value.
     Value {
         /// Whether the value is a map. An empty map has no parts.
         is_map: bool,
@@ -135,7 +124,6 @@ pub enum InspectedPart {
     Member(WireBytes),
     /// The value of a register, if it has one.
     Register(Option<WireBytes>),
-    /// A flag.
     Flag(bool),
     /// The estimate of a HyperLogLog.
     Hll(u64),
@@ -165,7 +153,6 @@ pub struct InspectedState {
 /// The dot of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InspectedDot {
-    /// The actor.
     pub actor: u64,
     /// The time in microseconds since 1970.
     pub time: u64,

@@ -16,16 +16,13 @@ pub struct MapPlace {
     pub protocol: (String, String),
     /// The namespace and name of the map.
     pub map: (String, String),
-    /// The key.
     pub key: String,
 }
 
 /// The value of a key, with its version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MapValue {
-    /// The value.
     pub value: WireBytes,
-    /// The version.
     pub version: u64,
 }
 
@@ -35,7 +32,6 @@ pub struct MapValue {
 pub enum MapChange {
     /// Stores a value.
     Put {
-        /// The value.
         value: WireBytes,
         /// The expected version, or 0.
         version: u64,
@@ -78,7 +74,6 @@ pub struct StandbyRequest {
 pub struct StandbyLogin {
     /// The name of the user.
     pub user: String,
-    /// The password.
     pub password: String,
 }
 

@@ -8,7 +8,7 @@ use super::link;
 use crate::api::http::request::Head;
 use crate::api::http::response::{HEADERS_MAX, set};
 use crate::api::http::riak::condition::http_date;
-use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::error::HttpRefusal;
 use crate::api::http::riak::route::Form;
 use crate::api::http::riak::spelling::{INDEX, METADATA, is_metadata, title_case};
 use crate::api::riak::ReplyValue;
@@ -37,7 +37,7 @@ impl Sibling {
     }
 
     /// The headers for the value, without its entity tag.
-    pub(super) fn describe(&self, bucket: &[u8], form: Form) -> Result<HeaderMap, Refusal> {
+    pub(super) fn describe(&self, bucket: &[u8], form: Form) -> Result<HeaderMap, HttpRefusal> {
         let Content { charset, content_encoding, links, user_metadata, indexes, modified, deleted, .. } = &self.content;
         let mut headers = HeaderMap::with_capacity(8);
         let charset = charset.as_ref().map(|charset| format!("; charset={}", String::from_utf8_lossy(charset)));
@@ -60,7 +60,7 @@ impl Sibling {
         }
         for (name, value) in joined {
             if let (Some(name), Ok(value)) = (name, HeaderValue::from_maybe_shared(Bytes::from(value))) {
-                headers.try_insert(name, value).map_err(|_| Refusal::TooManyHeaders)?;
+                headers.try_insert(name, value).map_err(|_| HttpRefusal::TooManyHeaders)?;
             }
         }
         Ok(headers)
@@ -69,7 +69,7 @@ impl Sibling {
 
 /// Appends a header with `prefix` before its name. Names that are not allowed in headers are left out.
 /// If several names become the same one, their values are joined.
-fn append(headers: &mut HeaderMap<Vec<u8>>, prefix: &str, name: &[u8], value: &Bytes) -> Result<(), Refusal> {
+fn append(headers: &mut HeaderMap<Vec<u8>>, prefix: &str, name: &[u8], value: &Bytes) -> Result<(), HttpRefusal> {
     let name = [prefix.as_bytes(), name].concat();
     let (Ok(name), Ok(_)) = (HeaderName::from_bytes(&name), HeaderValue::from_maybe_shared(value.clone())) else {
         return Ok(());
@@ -78,7 +78,7 @@ fn append(headers: &mut HeaderMap<Vec<u8>>, prefix: &str, name: &[u8], value: &B
         others.extend_from_slice(b", ");
         others.extend_from_slice(value);
     } else if headers.len() == HEADERS_MAX || headers.try_insert(name, value.to_vec()).is_err() {
-        return Err(Refusal::TooManyHeaders);
+        return Err(HttpRefusal::TooManyHeaders);
     }
     Ok(())
 }

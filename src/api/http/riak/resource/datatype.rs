@@ -11,7 +11,7 @@ use crate::api::http::response::{self, JSON, Response, set};
 use crate::api::http::riak::ask::Ask;
 use crate::api::http::riak::condition::{self, Found};
 use crate::api::http::riak::decide::Resource;
-use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::error::HttpRefusal;
 use crate::api::http::riak::json::NotText;
 use crate::api::http::riak::negotiate::Chosen;
 use crate::api::http::riak::parameter::{Reader, Replicas};
@@ -43,11 +43,11 @@ impl Typed {
         Self { bucket, key, replicas, returns_body: false, include_context: None, shown: Vec::new() }
     }
 
-    fn find_bucket(&self, ask: &Ask<'_>) -> Result<DataTypeBucket, Refusal> {
+    fn find_bucket(&self, ask: &Ask<'_>) -> Result<DataTypeBucket, HttpRefusal> {
         datatype::bucket(&ask.api.engine, &self.bucket).map_err(|error| match error {
             EngineError::NoSuchType => {
                 let name = String::from_utf8_lossy(&self.bucket.bucket_type);
-                Refusal::Missing(format!("Unknown bucket type: {name}\n").into())
+                HttpRefusal::Missing(format!("Unknown bucket type: {name}\n").into())
             }
             other => other.into(),
         })
@@ -73,7 +73,7 @@ impl Resource for Typed {
     const METHODS: &'static [Method] = &[Method::GET, Method::HEAD, Method::POST];
     const TAKES: Option<&'static str> = Some(JSON);
 
-    async fn read(&mut self, ask: &mut Ask<'_>) -> Result<(), Refusal> {
+    async fn read(&mut self, ask: &mut Ask<'_>) -> Result<(), HttpRefusal> {
         match datatype::bucket(&ask.api.engine, &self.bucket).and_then(|bucket| bucket.data_type()) {
             // A missing type is told after the login.
             Ok(_) | Err(EngineError::NoSuchType) => {}
@@ -89,11 +89,11 @@ impl Resource for Typed {
         reader.finish()
     }
 
-    async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
+    async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, HttpRefusal> {
         if self.bucket.is_default_type() {
             let [bucket, key] =
                 [&self.bucket.bucket, self.key.as_ref().unwrap_or(&Bytes::new())].map(|name| form_encoded(name));
-            return Err(Refusal::Moved(format!("/buckets/{bucket}/counters/{key}")));
+            return Err(HttpRefusal::Moved(format!("/buckets/{bucket}/counters/{key}")));
         }
         let bucket = self.find_bucket(ask)?;
         let (Some(key), true) = (&self.key, ask.head.is_read()) else { return Ok(Some(Found::default())) };
@@ -102,7 +102,7 @@ impl Resource for Typed {
         let mut value = JsonValue::new(Kind::Root(data_type), Dialect::Riak, ask.api.service.reply_size_bytes_max);
         let read = self.replicas.of_read(ask.props(&self.bucket)?.n_val);
         let context = match ask.api.engine.fetch(&name, &bucket, read, &mut value, ask.receipt).await? {
-            Fetched::NotFound => return Err(Refusal::NoValue(data_type)),
+            Fetched::NotFound => return Err(HttpRefusal::NoValue(data_type)),
             Fetched::OtherContent => None,
             Fetched::Found(context) => Some(context),
         };
@@ -110,7 +110,7 @@ impl Resource for Typed {
         Ok(Some(Found::default()))
     }
 
-    async fn answer(mut self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
+    async fn answer(mut self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, HttpRefusal> {
         if ask.head.is_read() {
             return Ok(response::json(StatusCode::OK, std::mem::take(&mut self.shown)));
         }
@@ -122,7 +122,7 @@ impl Resource for Typed {
         let depth_max = ask.api.service.map_depth_max;
         let (operation, context) = decode_aside(body.len(), || {
             check_elements(&body, ask.api.engine.update_elements_max()).map_err(EngineError::from)?;
-            operation::parse(data_type, &body, depth_max).map_err(Refusal::malformed)
+            operation::parse(data_type, &body, depth_max).map_err(HttpRefusal::malformed)
         })?;
         let name = name_to_write(self.bucket.clone(), self.key.clone())?;
         let update = Update { operation, context, options: self.replicas.write };

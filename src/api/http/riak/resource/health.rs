@@ -5,7 +5,7 @@ use hyper::StatusCode;
 use crate::api::http::response::{self, Response};
 use crate::api::http::riak::ask::Ask;
 use crate::api::http::riak::decide::Resource;
-use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::error::HttpRefusal;
 use crate::api::http::riak::negotiate::{Chosen, Encoding, Offer};
 
 pub(super) enum Health {
@@ -25,7 +25,7 @@ impl Resource for Health {
         Offer { encoding: Encoding::Plain, ..Offer::to_all() }
     }
 
-    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
+    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, HttpRefusal> {
         let (is_verbose, needs_fresh_data) = match self {
             Self::Live => return Ok(response::text(StatusCode::OK, "ok\n")),
             Self::Writable if ask.api.report.health.is_writable() => {

@@ -9,7 +9,7 @@ use crate::api::http::response::{self, Response};
 use crate::api::http::riak::ask::Ask;
 use crate::api::http::riak::condition::Found;
 use crate::api::http::riak::decide::Resource;
-use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::error::HttpRefusal;
 use crate::api::http::riak::negotiate::Chosen;
 use crate::api::http::riak::parameter::timeout;
 use crate::api::http::riak::route::Form;
@@ -65,7 +65,7 @@ impl Names {
 }
 
 impl Resource for Names {
-    async fn read(&mut self, ask: &mut Ask<'_>) -> Result<(), Refusal> {
+    async fn read(&mut self, ask: &mut Ask<'_>) -> Result<(), HttpRefusal> {
         self.patience = timeout(ask.head, "\n")?;
         self.format = match ask.head.parameter(self.member()).map(|value| &value[..]) {
             Some(b"true") => Some(Format::Whole),
@@ -75,7 +75,7 @@ impl Resource for Names {
         Ok(())
     }
 
-    async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
+    async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, HttpRefusal> {
         match (&self.listed, &self.format) {
             (_, None) => {}
             (Listed::Keys(..), Some(Format::Whole)) if !ask.api.lists_keys_whole => return Err(Off::LIST_KEYS.into()),
@@ -91,7 +91,7 @@ impl Resource for Names {
         ask.props(&bucket).map(|_| Some(Found::default()))
     }
 
-    async fn answer(mut self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
+    async fn answer(mut self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, HttpRefusal> {
         let member = self.member();
         let Some(format) = self.format.take() else {
             let nothing = if member == "keys" { "{}" } else { r#"{"buckets":[]}"# };

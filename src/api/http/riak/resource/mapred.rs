@@ -13,7 +13,7 @@ use crate::api::http::response::{self, JSON, Response, set};
 use crate::api::http::riak::ask::Ask;
 use crate::api::http::riak::condition::Found;
 use crate::api::http::riak::decide::Resource;
-use crate::api::http::riak::error::{Refusal, job_failure};
+use crate::api::http::riak::error::{HttpRefusal, job_failure};
 use crate::api::http::riak::multipart::Multipart;
 use crate::api::http::riak::negotiate::{Chosen, Offer};
 use crate::api::riak::{Switch, check_job_or_search, start_job};
@@ -35,9 +35,9 @@ pub(super) struct MapReduce {
 impl Resource for MapReduce {
     const METHODS: &'static [Method] = &[Method::GET, Method::HEAD, Method::POST];
 
-    async fn read(&mut self, ask: &mut Ask<'_>) -> Result<(), Refusal> {
+    async fn read(&mut self, ask: &mut Ask<'_>) -> Result<(), HttpRefusal> {
         if ask.head.method != Method::POST {
-            return Err(Refusal::malformed(USAGE));
+            return Err(HttpRefusal::malformed(USAGE));
         }
         let limits = ask.api.service.map_reduce.term_limits();
         let body = without_bom(ask.body_to_check().await?)?;
@@ -48,7 +48,7 @@ impl Resource for MapReduce {
         Ok(())
     }
 
-    async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
+    async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, HttpRefusal> {
         ask.api.service.check(Switch::MapReduce)?;
         if let Some(job) = &self.job {
             check_job_or_search(ask.let_in().await?, job, self.search.as_ref())?;
@@ -60,8 +60,8 @@ impl Resource for MapReduce {
         Offer::plain(JSON)
     }
 
-    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
-        let Some(job) = self.job else { return Err(Refusal::malformed(USAGE)) };
+    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, HttpRefusal> {
+        let Some(job) = self.job else { return Err(HttpRefusal::malformed(USAGE)) };
         let is_chunked = ask.head.says("chunked", "true");
         let kept = job.phases.iter().filter(|phase| phase.keep).count();
         let (engine, service, search) = (&ask.api.engine, &ask.api.service, ask.api.search.as_ref().zip(self.search));
@@ -89,7 +89,7 @@ async fn gather(
     mut results: Receiver<Sent>,
     bytes_max: usize,
     charge: &mut Charge,
-) -> Result<(Gathered, usize), Refusal> {
+) -> Result<(Gathered, usize), HttpRefusal> {
     let mut gathered = Gathered::new();
     let mut bytes = 0;
     while let Some((result, receipt)) = results.recv().await {
@@ -97,7 +97,7 @@ async fn gather(
         let PhaseResults { phase, response } = result?;
         bytes += response.len();
         if bytes > bytes_max {
-            return Err(Refusal::AnswerTooLarge);
+            return Err(HttpRefusal::AnswerTooLarge);
         }
         charge.add_bytes(response.len())?;
         gathered.entry(phase).or_default().push(response);

@@ -5,11 +5,10 @@ use hyper::StatusCode;
 use crate::api::http::response::{self, Response};
 use crate::api::http::riak::ask::Ask;
 use crate::api::http::riak::decide::Resource;
-use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::error::HttpRefusal;
 use crate::api::http::riak::negotiate::{Chosen, Offer};
 use crate::support::telemetry::exposition;
 
-/// The metrics.
 pub(super) struct Metrics;
 
 impl Resource for Metrics {
@@ -18,8 +17,9 @@ impl Resource for Metrics {
         Offer::to_all()
     }
 
-    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
-        let text = exposition::text(&ask.api.report.measures()).map_err(|error| Refusal::Metrics(error.to_string()))?;
+    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, HttpRefusal> {
+        let text =
+            exposition::text(&ask.api.report.measures()).map_err(|error| HttpRefusal::Metrics(error.to_string()))?;
         Ok(response::with_body(StatusCode::OK, exposition::TEXT, bytes::Bytes::from(text)))
     }
 }

@@ -23,12 +23,12 @@ mod walk;
 use self::listing::{Listed, Names};
 use super::ask::Ask;
 use super::decide::decide;
-use super::error::Refusal;
+use super::error::HttpRefusal;
 use super::route::{Form, Route};
 use crate::api::http::response::Response;
 
 /// Passes a request to the resource of its URL.
-pub(super) async fn dispatch(route: Route, ask: &mut Ask<'_>) -> Result<Response, Refusal> {
+pub(super) async fn dispatch(route: Route, ask: &mut Ask<'_>) -> Result<Response, HttpRefusal> {
     match route {
         Route::Root => decide(root::Root, ask).await,
         Route::Ping => decide(ping::Ping, ask).await,
@@ -56,7 +56,7 @@ pub(super) async fn dispatch(route: Route, ask: &mut Ask<'_>) -> Result<Response
         Route::Queue => decide(replication::Queue, ask).await,
         Route::Fold(_) => {
             ask.let_in().await?;
-            Err(Refusal::Unsupported("anti-entropy folds"))
+            Err(HttpRefusal::Unsupported("anti-entropy folds"))
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::api::http::response::{self, MULTIPART, Response, TEXT, set};
 use crate::api::http::riak::ask::Ask;
 use crate::api::http::riak::condition::{self, Found};
 use crate::api::http::riak::decide::Resource;
-use crate::api::http::riak::error::{Refusal, index_entries};
+use crate::api::http::riak::error::{HttpRefusal, index_entries};
 use crate::api::http::riak::multipart::Multipart;
 use crate::api::http::riak::negotiate::{Chosen, Encoding, Offer, media_type};
 use crate::api::http::riak::parameter::{Reader, Replicas, timeout};
@@ -66,26 +66,26 @@ impl Object {
     }
 
     /// Reads the new content from the headers.
-    fn read_content(&mut self, head: &Head, limits: MetadataLimits) -> Result<(), Refusal> {
+    fn read_content(&mut self, head: &Head, limits: MetadataLimits) -> Result<(), HttpRefusal> {
         let Some(media_type) = head.text("content-type").filter(|media_type| !media_type.is_empty()) else {
-            return Err(Refusal::malformed("Missing Content-Type request header\n"));
+            return Err(HttpRefusal::malformed("Missing Content-Type request header\n"));
         };
         let mut parts = media_type.split(';').map(str::trim);
         let owned = |text: &str| Bytes::copy_from_slice(text.as_bytes());
         let media_type = owned(parts.next().unwrap_or_default());
         let charset = parts.find_map(|parameter| parameter.strip_prefix("charset="));
         let links: Vec<Link> = match head.header("link") {
-            Some(header) => link::parse(&header, &self.bucket.bucket, self.form).map_err(Refusal::malformed)?,
+            Some(header) => link::parse(&header, &self.bucket.bucket, self.form).map_err(HttpRefusal::malformed)?,
             None => Vec::new(),
         };
         self.indexes = content::index_entries(head);
         if !self.indexes.is_empty() {
             // The work to normalize the entries grows with the size that this limits.
             let name = self.name(&self.key.clone().unwrap_or_default());
-            limits.check(MetadataSize::of(&name, &Content::default(), &self.indexes)).map_err(Refusal::Metadata)?;
+            limits.check(MetadataSize::of(&name, &Content::default(), &self.indexes)).map_err(HttpRefusal::Metadata)?;
         }
         if let Err(error) = index::normalize(self.indexes.clone()) {
-            return Err(Refusal::malformed(index_entries(&error.0)));
+            return Err(HttpRefusal::malformed(index_entries(&error.0)));
         }
         self.written = Content {
             content_type: Some(media_type),
@@ -98,7 +98,7 @@ impl Object {
         Ok(())
     }
 
-    fn guarantees(&self, head: &Head) -> Result<Guarantees, Refusal> {
+    fn guarantees(&self, head: &Head) -> Result<Guarantees, HttpRefusal> {
         let (preconditions, if_context) = (conditions(head), vclock(head, "X-Riak-If-Not-Modified")?);
         Ok(Guarantees { preconditions, if_context, ..condition::of_write(head, self.replicas, self.key.is_some())? })
     }
@@ -108,7 +108,7 @@ impl Object {
     }
 
     /// Reads the object. `None` if it does not exist.
-    async fn look(&mut self, key: &Bytes, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
+    async fn look(&mut self, key: &Bytes, ask: &mut Ask<'_>) -> Result<Option<Found>, HttpRefusal> {
         let name = self.name(key);
         let read = self.replicas.of_read(ask.props(&self.bucket)?.n_val);
         let mut typed = ReplyValue::of_object(&ask.api.engine, &name, &ask.api.service)?;
@@ -117,34 +117,36 @@ impl Object {
             true => ask.api.engine.get(&name, read, Some(&mut typed), ask.receipt).await,
             false => ask.api.engine.get_versions(&name, read, ask.receipt).await,
         };
-        let mut view = view.map_err(|error| Refusal::of_object(error, None))?;
+        let mut view = view.map_err(|error| HttpRefusal::of_object(error, None))?;
         if view.is_deleted() {
             self.deleted = view.tombstone_context(&name);
-            return if ask.head.is_read() { Err(Refusal::NotFound(self.deleted.take())) } else { Ok(None) };
+            return if ask.head.is_read() { Err(HttpRefusal::NotFound(self.deleted.take())) } else { Ok(None) };
         }
         if let Some(vtag) = ask.head.parameter("vtag").filter(|_| ask.head.is_read()) {
             view.siblings.retain(|(dot, _)| dot.vtag() == vtag);
             view.typed = view.typed.filter(|typed| typed.dot.vtag() == vtag);
             if view.siblings.is_empty() && view.typed.is_none() {
-                return Err(Refusal::Missing("The object has no such vtag.\n".into()));
+                return Err(HttpRefusal::Missing("The object has no such vtag.\n".into()));
             }
         }
         Ok(Some(self.seen.insert(Seen::new(&name, view, typed)).version.clone()))
     }
 
-    async fn delete(self, ask: &mut Ask<'_>, chosen: &Chosen) -> Result<Response, Refusal> {
+    async fn delete(self, ask: &mut Ask<'_>, chosen: &Chosen) -> Result<Response, HttpRefusal> {
         let Some(key) = self.key.as_ref().filter(|_| self.seen.is_some() || self.may_be_retry(ask.head)) else {
-            return Err(Refusal::NotFound(self.deleted));
+            return Err(HttpRefusal::NotFound(self.deleted));
         };
         let Replicas { read, write, rw, .. } = self.replicas;
         let delete = DeleteRequest { context: vclock(ask.head, "X-Riak-Vclock")?, rw, read, write };
         let guarantees = self.guarantees(ask.head)?;
         let deleted = ask.api.engine.delete(&self.name(key), delete, &guarantees, ask.receipt).await;
-        deleted.map_err(|error| Refusal::of_object(error, Some(&chosen.media_type.clone().into())))?.into_result()?;
+        deleted
+            .map_err(|error| HttpRefusal::of_object(error, Some(&chosen.media_type.clone().into())))?
+            .into_result()?;
         Ok(response::empty(StatusCode::NO_CONTENT))
     }
 
-    async fn put(self, ask: &mut Ask<'_>) -> Result<Response, Refusal> {
+    async fn put(self, ask: &mut Ask<'_>) -> Result<Response, HttpRefusal> {
         let media_type = self.written.content_type.clone().unwrap_or_default();
         check_media_type(&media_type)?;
         let name = name_to_write(self.bucket.clone(), self.key.clone())?;
@@ -162,7 +164,7 @@ impl Object {
             returns_body.then(|| ReplyValue::of_object(&ask.api.engine, &name, &ask.api.service)).transpose()?;
         let sink = typed.as_mut().map(|typed| typed as _);
         let view = ask.api.engine.put(&name, put, &guarantees, sink, ask.receipt).await;
-        let view = view.map_err(|error| Refusal::of_object(error, Some(&media_type)))?.into_result()?;
+        let view = view.map_err(|error| HttpRefusal::of_object(error, Some(&media_type)))?.into_result()?;
 
         let mut response = match view.zip(typed) {
             Some((view, typed)) => shown(view, typed, &name, self.form, ask.head)?,
@@ -183,7 +185,13 @@ impl Object {
 }
 
 /// The answer with the object after a write.
-fn shown(view: ObjectView, typed: ReplyValue, name: &ObjectName, form: Form, head: &Head) -> Result<Response, Refusal> {
+fn shown(
+    view: ObjectView,
+    typed: ReplyValue,
+    name: &ObjectName,
+    form: Form,
+    head: &Head,
+) -> Result<Response, HttpRefusal> {
     let seen = Seen::new(name, view, typed);
     // Without the header `Accept`, the answer is text. With `*/*`, it has all values.
     let preferred = head.text("accept").and_then(|accepted| media_type(&[MULTIPART, TEXT], &accepted));
@@ -199,7 +207,7 @@ impl Seen {
     }
 
     /// The answer with the object's values and headers. Several values are listed as text, or sent as parts.
-    fn response(self, bucket: &[u8], form: Form, media_type: &str) -> Result<Response, Refusal> {
+    fn response(self, bucket: &[u8], form: Form, media_type: &str) -> Result<Response, HttpRefusal> {
         let mut siblings = self.siblings;
         let mut response = if siblings.len() == 1 {
             let sibling = siblings.remove(0);
@@ -241,7 +249,7 @@ impl Seen {
 impl Resource for Object {
     const METHODS: &'static [Method] = &[Method::DELETE, Method::GET, Method::HEAD, Method::POST, Method::PUT];
 
-    async fn read(&mut self, ask: &mut Ask<'_>) -> Result<(), Refusal> {
+    async fn read(&mut self, ask: &mut Ask<'_>) -> Result<(), HttpRefusal> {
         let head = ask.head;
         let is_write = head.method == Method::PUT || head.method == Method::POST;
         let timeout = timeout(head, "\n")?;
@@ -256,10 +264,10 @@ impl Resource for Object {
         if is_write { self.read_content(head, ask.api.engine.metadata_limits()) } else { Ok(()) }
     }
 
-    async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
+    async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, HttpRefusal> {
         if ask.api.engine.buckets().props(&self.bucket).is_none() {
             let name = String::from_utf8_lossy(&self.bucket.bucket_type);
-            return Err(Refusal::Missing(format!("Unknown bucket type: {name}").into()));
+            return Err(HttpRefusal::Missing(format!("Unknown bucket type: {name}").into()));
         }
         let Some(key) = self.key.clone() else { return Ok(None) };
         let is_write = ask.head.method == Method::PUT || ask.head.method == Method::POST;
@@ -295,14 +303,14 @@ impl Resource for Object {
         }
     }
 
-    async fn answer(self, ask: &mut Ask<'_>, chosen: &Chosen) -> Result<Response, Refusal> {
+    async fn answer(self, ask: &mut Ask<'_>, chosen: &Chosen) -> Result<Response, HttpRefusal> {
         if ask.head.method == Method::DELETE {
             return self.delete(ask, chosen).await;
         }
         if !ask.head.is_read() {
             return self.put(ask).await;
         }
-        let Some(seen) = self.seen else { return Err(Refusal::NotFound(self.deleted)) };
+        let Some(seen) = self.seen else { return Err(HttpRefusal::NotFound(self.deleted)) };
         let response = seen.response(&self.bucket.bucket, self.form, &chosen.media_type)?;
         Ok(if chosen.gzip { response } else { part(response, ask.head) })
     }
@@ -314,24 +322,24 @@ fn is_only_new(conditions: &Preconditions) -> bool {
 }
 
 /// The causal context in a header.
-fn vclock(head: &Head, name: &str) -> Result<Option<Bytes>, Refusal> {
+fn vclock(head: &Head, name: &str) -> Result<Option<Bytes>, HttpRefusal> {
     let Some(vclock) = head.header(name) else { return Ok(None) };
     let decoded = BASE64.decode(&vclock[..]).ok().filter(|vclock| !vclock.is_empty());
     decoded
         .map(|vclock| Some(vclock.into()))
-        .ok_or_else(|| Refusal::malformed(format!("{name} is not a valid vclock.\n")))
+        .ok_or_else(|| HttpRefusal::malformed(format!("{name} is not a valid vclock.\n")))
 }
 
 /// Checks a media type. Riak only allows lower case.
-fn check_media_type(media_type: &[u8]) -> Result<(), Refusal> {
+fn check_media_type(media_type: &[u8]) -> Result<(), HttpRefusal> {
     let parts: Vec<_> = media_type.split(|byte| *byte == b'/').collect();
     let text = String::from_utf8_lossy(media_type);
     if parts.len() != 2 || parts.iter().any(|part| part.is_empty()) {
         let text = format!("\"{text}\" is not a valid media type for the Content-type header.\n");
-        return Err(Refusal::ContentType(text.into()));
+        return Err(HttpRefusal::ContentType(text.into()));
     }
     if media_type.iter().any(u8::is_ascii_uppercase) {
-        return Err(Refusal::ContentType("The Content-Type must be lowercase.\n".into()));
+        return Err(HttpRefusal::ContentType("The Content-Type must be lowercase.\n".into()));
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use hyper::StatusCode;
 
 use crate::api::http::body::{Body, Source};
 use crate::api::http::response::{self, JSON, Response};
-use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::error::HttpRefusal;
 use crate::api::http::riak::json::{self, NotText};
 use crate::api::http::riak::multipart::Multipart;
 use crate::api::json::text::push_ascii;
@@ -34,7 +34,7 @@ pub(super) enum Format {
 }
 
 /// The items of a page with commas between them. `None` at the end.
-type Page = Result<Option<Vec<u8>>, Refusal>;
+type Page = Result<Option<Vec<u8>>, HttpRefusal>;
 
 impl Items {
     /// The answer, whose lists have the name `member`. It begins with the `props` of a bucket, if they are given.
@@ -44,7 +44,7 @@ impl Items {
         member: &str,
         props: Option<String>,
         receipt: &mut Receipt,
-    ) -> Result<Response, Refusal> {
+    ) -> Result<Response, HttpRefusal> {
         // The first page is read now. If this fails, the error still decides the status. A stream always has the status
         // 200, and its errors are in the body: some clients wait for ever if the status is another.
         let first = self.next(receipt).await;
@@ -140,7 +140,7 @@ impl Source for Pages {
             (_, Ok(page)) => [self.opening.as_bytes(), &page.unwrap_or_default(), b"]}"].concat(),
             (_, Err(error)) => {
                 let reason = failure.insert(error.to_string().trim_end().to_owned());
-                let told = if let Refusal::Engine(error) = &error { stream_error(error) } else { reason.clone() };
+                let told = if let HttpRefusal::Engine(error) = &error { stream_error(error) } else { reason.clone() };
                 json::error(told)
             }
         };

@@ -5,7 +5,7 @@ use hyper::StatusCode;
 use crate::api::http::response::{self, HTML, Response};
 use crate::api::http::riak::ask::Ask;
 use crate::api::http::riak::decide::Resource;
-use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::error::HttpRefusal;
 use crate::api::http::riak::negotiate::{Chosen, Offer};
 
 /// The answer `OK`.
@@ -18,7 +18,7 @@ impl Resource for Ping {
         Offer::plain(HTML)
     }
 
-    async fn answer(self, _ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
+    async fn answer(self, _ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, HttpRefusal> {
         Ok(response::with_body(StatusCode::OK, HTML, bytes::Bytes::from_static(b"OK")))
     }
 }

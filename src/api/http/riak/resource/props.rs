@@ -10,7 +10,7 @@ use crate::api::http::response::{self, JSON, Response};
 use crate::api::http::riak::ask::Ask;
 use crate::api::http::riak::condition::Found;
 use crate::api::http::riak::decide::Resource;
-use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::error::HttpRefusal;
 use crate::api::http::riak::json::{self, NotText};
 use crate::api::http::riak::negotiate::Chosen;
 use crate::api::riak::{known_change, parse_props, property_json};
@@ -41,12 +41,12 @@ impl<const CAN_RESET: bool> Resource for Props<CAN_RESET> {
     };
     const TAKES: Option<&'static str> = Some(JSON);
 
-    async fn read(&mut self, ask: &mut Ask<'_>) -> Result<(), Refusal> {
+    async fn read(&mut self, ask: &mut Ask<'_>) -> Result<(), HttpRefusal> {
         self.change = read_change(ask, "bucket").await?;
         Ok(())
     }
 
-    async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
+    async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, HttpRefusal> {
         // For a change, a missing type gets another error later.
         if ask.head.method != Method::PUT {
             ask.props(&self.bucket)?;
@@ -54,7 +54,7 @@ impl<const CAN_RESET: bool> Resource for Props<CAN_RESET> {
         Ok(Some(Found::default()))
     }
 
-    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
+    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, HttpRefusal> {
         let buckets = ask.api.engine.buckets();
         if ask.head.is_read() {
             let props = of_bucket(&self.bucket, ask)?;
@@ -69,7 +69,7 @@ impl<const CAN_RESET: bool> Resource for Props<CAN_RESET> {
         };
         let change = known_change(self.change, &props)?;
         buckets.set_props(self.bucket, change).await.map_err(|error| match error {
-            EngineError::Props(error) => Refusal::Props(error),
+            EngineError::Props(error) => HttpRefusal::Props(error),
             other => other.into(),
         })?;
         Ok(response::empty(StatusCode::NO_CONTENT))
@@ -92,26 +92,26 @@ impl Resource for TypeProps {
     const METHODS: &'static [Method] = &[Method::GET, Method::HEAD, Method::PUT];
     const TAKES: Option<&'static str> = Some(JSON);
 
-    async fn read(&mut self, ask: &mut Ask<'_>) -> Result<(), Refusal> {
+    async fn read(&mut self, ask: &mut Ask<'_>) -> Result<(), HttpRefusal> {
         self.change = read_change(ask, "bucket type").await?;
         Ok(())
     }
 
-    async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
+    async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, HttpRefusal> {
         if ask.api.engine.buckets().type_props(&self.bucket_type).is_none() {
             if ask.head.is_read() {
-                return Err(Refusal::Missing("There is no such bucket type.\n".into()));
+                return Err(HttpRefusal::Missing("There is no such bucket type.\n".into()));
             }
             // Riak checks here whether the type exists only if security is enabled.
             if !ask.let_in().await?.is_unlimited() {
                 let name = binary(&self.bucket_type);
-                return Err(Refusal::Missing(format!("Cannot modify unknown bucket type: {name}").into()));
+                return Err(HttpRefusal::Missing(format!("Cannot modify unknown bucket type: {name}").into()));
             }
         }
         Ok(Some(Found::default()))
     }
 
-    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
+    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, HttpRefusal> {
         let buckets = ask.api.engine.buckets();
         let props = buckets.type_props(&self.bucket_type);
         if ask.head.is_read() {
@@ -125,7 +125,7 @@ impl Resource for TypeProps {
 }
 
 /// The properties in a request that sets them.
-async fn read_change(ask: &mut Ask<'_>, what: &str) -> Result<Vec<(String, Term)>, Refusal> {
+async fn read_change(ask: &mut Ask<'_>, what: &str) -> Result<Vec<(String, Term)>, HttpRefusal> {
     if ask.head.method != Method::PUT {
         return Ok(Vec::new());
     }
@@ -133,12 +133,12 @@ async fn read_change(ask: &mut Ask<'_>, what: &str) -> Result<Vec<(String, Term)
     let text = String::from_utf8_lossy(&body);
     parse_props(&text).map_err(|_| {
         let form = "{\"props\":{...bucket properties...}}";
-        Refusal::malformed(format!("{what} PUT must be a JSON object of the form:\n{form}"))
+        HttpRefusal::malformed(format!("{what} PUT must be a JSON object of the form:\n{form}"))
     })
 }
 
 /// The properties of a bucket as a JSON object. Its name comes first, except in the default type if it has its own.
-pub(super) fn of_bucket(bucket: &BucketName, ask: &Ask<'_>) -> Result<String, Refusal> {
+pub(super) fn of_bucket(bucket: &BucketName, ask: &Ask<'_>) -> Result<String, HttpRefusal> {
     let mut members = members(&*ask.props(bucket)?, &bucket.bucket_type, &ask.api.service.node_name);
     let has_own = ask.api.engine.buckets().has_own_props(bucket);
     if has_own {
@@ -173,7 +173,8 @@ mod tests {
 
     #[test]
     fn what_is_shown_may_be_set_again() {
-        let props = BucketProps { others: [("colour".into(), "\"red\"".into())].into(), ..BucketProps::of_new_type(3) };
+        let mut props = BucketProps::of_new_type(3);
+        props.extensions.inert.insert("colour".into(), "\"red\"".into());
         let bucket = BucketName { bucket_type: "t".into(), bucket: "b".into() };
         let shown = text(&members(&props, &bucket.bucket_type, b"n"));
         let given = parse_props(&format!("{{\"props\":{shown}}}")).unwrap();

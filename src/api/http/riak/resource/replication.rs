@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::api::http::response::{self, JSON, Response};
 use crate::api::http::riak::ask::Ask;
 use crate::api::http::riak::decide::Resource;
-use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::error::HttpRefusal;
 use crate::api::http::riak::negotiate::{Chosen, Offer};
 
 const BINARY: &str = "application/octet-stream";
@@ -21,7 +21,7 @@ impl Resource for Membership {
         Offer::plain(JSON)
     }
 
-    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
+    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, HttpRefusal> {
         let address = ask.api.address;
         let node = json!({ "ip": address.ip().to_string(), "port": address.port().to_string() });
         let nodes = json!({ "up_nodes": [node] });
@@ -39,9 +39,9 @@ impl Resource for Queue {
         Offer::plain(BINARY)
     }
 
-    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
+    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, HttpRefusal> {
         if ask.head.method == Method::POST {
-            return Err(Refusal::Unsupported("adding keys to a replication queue"));
+            return Err(HttpRefusal::Unsupported("adding keys to a replication queue"));
         }
         // This byte means that the queue is empty.
         Ok(response::with_body(StatusCode::OK, BINARY, bytes::Bytes::from_static(&[0])))

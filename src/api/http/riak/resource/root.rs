@@ -5,7 +5,7 @@ use hyper::StatusCode;
 use crate::api::http::response::{self, HTML, JSON, Response, set};
 use crate::api::http::riak::ask::Ask;
 use crate::api::http::riak::decide::Resource;
-use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::error::HttpRefusal;
 use crate::api::http::riak::negotiate::{Chosen, Encoding, Offer};
 
 /// Riak's names for resources, and the beginnings of their URLs.
@@ -42,7 +42,7 @@ impl Resource for Root {
         Offer { types: vec![HTML.into(), JSON.into()], charset: None, encoding: Encoding::Plain }
     }
 
-    async fn answer(self, ask: &mut Ask<'_>, chosen: &Chosen) -> Result<Response, Refusal> {
+    async fn answer(self, ask: &mut Ask<'_>, chosen: &Chosen) -> Result<Response, HttpRefusal> {
         let resources = RESOURCES.iter().chain(SEARCH_RESOURCES.iter().filter(|_| ask.api.search.is_some()));
         let each = |form: &dyn Fn(&str, &str) -> String, between: &str| {
             resources.clone().map(|(name, path)| form(name, path)).collect::<Vec<_>>().join(between)

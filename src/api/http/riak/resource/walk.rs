@@ -15,7 +15,7 @@ use crate::api::http::response::{self, MULTIPART, Response, set};
 use crate::api::http::riak::ask::Ask;
 use crate::api::http::riak::condition::{Found, http_date};
 use crate::api::http::riak::decide::Resource;
-use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::error::HttpRefusal;
 use crate::api::http::riak::multipart::Multipart;
 use crate::api::http::riak::negotiate::{Chosen, Offer};
 use crate::api::http::riak::route::Form;
@@ -44,7 +44,6 @@ struct Step {
     is_kept: bool,
 }
 
-/// A walk.
 pub(super) struct Walk {
     start: ObjectName,
     segments: Vec<String>,
@@ -92,7 +91,7 @@ impl Step {
     }
 }
 
-async fn read(name: &ObjectName, ask: &mut Ask<'_>) -> Result<Option<Seen>, Refusal> {
+async fn read(name: &ObjectName, ask: &mut Ask<'_>) -> Result<Option<Seen>, HttpRefusal> {
     let mut typed = ReplyValue::of_object(&ask.api.engine, name, &ask.api.service)?;
     let view = ask.api.engine.get(name, ReadOptions::default(), Some(&mut typed), ask.receipt).await?;
     let vclock = view.context.encode(ObjectIdentity::of(name));
@@ -104,16 +103,16 @@ async fn read(name: &ObjectName, ask: &mut Ask<'_>) -> Result<Option<Seen>, Refu
 impl Resource for Walk {
     const METHODS: &'static [Method] = &[Method::GET, Method::HEAD, Method::POST];
 
-    async fn read(&mut self, _ask: &mut Ask<'_>) -> Result<(), Refusal> {
-        self.steps = steps(&self.segments).ok_or(Refusal::malformed(USAGE))?;
+    async fn read(&mut self, _ask: &mut Ask<'_>) -> Result<(), HttpRefusal> {
+        self.steps = steps(&self.segments).ok_or(HttpRefusal::malformed(USAGE))?;
         Ok(())
     }
 
-    async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
+    async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, HttpRefusal> {
         if !self.start.bucket.is_default_type() {
-            return Err(Refusal::Forbidden(TYPED));
+            return Err(HttpRefusal::Forbidden(TYPED));
         }
-        let missing = Refusal::Missing("The starting object of the link walk does not exist.\n".into());
+        let missing = HttpRefusal::Missing("The starting object of the link walk does not exist.\n".into());
         let start = read(&self.start, ask).await?.ok_or(missing)?;
         self.links = links(start.siblings);
         Ok(Some(Found::default()))
@@ -123,7 +122,7 @@ impl Resource for Walk {
         Offer::plain(MULTIPART)
     }
 
-    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
+    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, HttpRefusal> {
         if ask.head.method == Method::POST {
             return Ok(response::empty(StatusCode::NO_CONTENT));
         }
@@ -151,7 +150,7 @@ impl Resource for Walk {
                     || next.len() > OBJECTS_MAX
                     || kept.size_bytes() + found.size_bytes() > bytes_max
                 {
-                    return Err(Refusal::AnswerTooLarge);
+                    return Err(HttpRefusal::AnswerTooLarge);
                 }
             }
             if step.is_kept {
@@ -173,7 +172,7 @@ fn links(siblings: Vec<Sibling>) -> Vec<Link> {
 }
 
 /// Adds an object as a part, with its first value and the URLs of the others.
-fn push(parts: &mut Multipart, name: &ObjectName, object: &Seen, form: Form) -> Result<(), Refusal> {
+fn push(parts: &mut Multipart, name: &ObjectName, object: &Seen, form: Form) -> Result<(), HttpRefusal> {
     let [first, others @ ..] = &object.siblings[..] else { return Ok(()) };
     let mut location = link::path(&name.bucket.bucket, &name.key, form);
     let tags: Vec<_> = others.iter().map(|sibling| String::from_utf8_lossy(&sibling.vtag)).collect();

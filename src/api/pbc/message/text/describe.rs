@@ -22,9 +22,6 @@ fn role(code: Code) -> &'static str {
 }
 
 /// The fields of the message with this name or code. It may be one that is only a part of others.
-///
-/// # Errors
-/// When there is no such message.
 pub(crate) fn describe(name: &str, layout: MapOpLayout) -> Result<String, TextError> {
     let name = name.parse().ok().and_then(Code::from_number).map_or(name, |code| code.name());
     let known = pool(layout).all_messages().map(|message| message.name().to_owned());

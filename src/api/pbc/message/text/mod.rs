@@ -41,9 +41,6 @@ pub(crate) struct AnyMessage {
 
 impl AnyMessage {
     /// Decodes a frame. A `MapOp` that does not show its layout has `assumed`.
-    ///
-    /// # Errors
-    /// When the code is unknown, or the payload is malformed.
     pub(crate) fn decode(code: u8, payload: &Bytes, assumed: MapOpLayout) -> Result<Self, TextError> {
         let unknown = || TextError(format!("no message has the code {code}"));
         let code = Code::from_number(code).ok_or_else(unknown)?;

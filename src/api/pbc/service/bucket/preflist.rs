@@ -8,7 +8,7 @@ use crate::api::pbc::message::generated::{
 use crate::api::pbc::service::Service;
 use crate::api::pbc::service::fields::required;
 use crate::api::pbc::service::kv::name::{checked, no_bucket_type};
-use crate::api::pbc::service::refusal::Refusal;
+use crate::api::pbc::service::refusal::PbcRefusal;
 use crate::domain::key::ObjectName;
 use crate::domain::ring;
 
@@ -18,7 +18,7 @@ const BUCKET_ONLY: (&[u8], &[u8]) = (b"riak_core_util", b"chash_bucketonly_keyfu
 pub(in crate::api::pbc::service) fn preflist(
     service: &Service,
     request: RpbGetBucketKeyPreflistReq,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, PbcRefusal> {
     let key = required(request.key);
     let bucket = checked(request.r#type, request.bucket, Some(&key))?;
     let Some(props) = service.engine.buckets().props(&bucket) else {

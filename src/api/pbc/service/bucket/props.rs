@@ -7,12 +7,12 @@ use crate::api::pbc::message::generated::RpbSetBucketReq;
 use crate::api::pbc::service::Service;
 use crate::api::pbc::service::fields::required;
 use crate::api::pbc::service::kv::name::no_bucket_type;
-use crate::api::pbc::service::refusal::{Defect, Refusal};
+use crate::api::pbc::service::refusal::{Defect, PbcRefusal};
 use crate::api::riak::props_message::{self, detached};
 use crate::domain::key::BucketName;
 use crate::engine::EngineError;
 
-pub(in crate::api::pbc::service) fn get(service: &Service, request: RpbGetBucketReq) -> Result<Reply, Refusal> {
+pub(in crate::api::pbc::service) fn get(service: &Service, request: RpbGetBucketReq) -> Result<Reply, PbcRefusal> {
     let bucket = BucketName::new(request.r#type, required(request.bucket));
     match service.engine.buckets().props(&bucket) {
         Some(props) => Ok(Reply::Bucket(RpbGetBucketResp { props: props_message::to_message(&props) }.into())),
@@ -20,7 +20,10 @@ pub(in crate::api::pbc::service) fn get(service: &Service, request: RpbGetBucket
     }
 }
 
-pub(in crate::api::pbc::service) async fn set(service: &Service, request: RpbSetBucketReq) -> Result<Reply, Refusal> {
+pub(in crate::api::pbc::service) async fn set(
+    service: &Service,
+    request: RpbSetBucketReq,
+) -> Result<Reply, PbcRefusal> {
     let bucket = BucketName::new(request.r#type.map(detached), detached(required(request.bucket)));
     let bucket_type = bucket.bucket_type.clone();
     let change = props_message::from_message(request.props.unwrap_or_default()).map_err(Defect::Props)?;

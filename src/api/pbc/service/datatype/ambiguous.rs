@@ -5,7 +5,7 @@ use std::mem;
 use std::net::SocketAddr;
 
 use crate::api::pbc::message::map_op::{MapOpError, MapOpLayout};
-use crate::api::pbc::service::refusal::Refusal;
+use crate::api::pbc::service::refusal::PbcRefusal;
 use crate::domain::datatype::MapOperation;
 use crate::domain::key::BucketName;
 use crate::engine::{Engine, UpdateGuarantees};
@@ -27,7 +27,7 @@ pub(super) async fn decide(
     (bucket, peer): (&BucketName, Option<SocketAddr>),
     (operation, has_context): (&mut MapOperation, bool),
     guarantees: &mut UpdateGuarantees,
-) -> Result<(), Refusal> {
+) -> Result<(), PbcRefusal> {
     tally::note(Event::LayoutGuessed, 1);
     let saw_preview = engine.has_mark(bucket, mark(MapOpLayout::Preview)).await?;
     if has_context && !saw_preview {
@@ -42,7 +42,7 @@ pub(super) async fn decide(
 }
 
 /// Logs the refusal too, because one of its remedies is up to the operator.
-pub(super) fn refuse(peer: Option<SocketAddr>) -> Refusal {
+pub(super) fn refuse(peer: Option<SocketAddr>) -> PbcRefusal {
     refused::map_op(peer, &MapOpError::Ambiguous);
     MapOpError::Ambiguous.into()
 }

@@ -7,7 +7,7 @@ use crate::api::pbc::message::generated::{
 };
 use crate::api::pbc::service::Service;
 use crate::api::pbc::service::fields::quorum;
-use crate::api::pbc::service::refusal::{Defect, Refusal};
+use crate::api::pbc::service::refusal::{Defect, PbcRefusal};
 use crate::api::riak::datatype;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::{EngineError, ReadOptions, UpdateGuarantees, WriteOptions};
@@ -17,7 +17,7 @@ pub(in crate::api::pbc::service) async fn update(
     service: &Service,
     request: RpbCounterUpdateReq,
     receipt: &mut Receipt,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, PbcRefusal> {
     let (Some(bucket), Some(key)) = (request.bucket, request.key) else {
         return Err(Defect::CounterWithoutName.into());
     };
@@ -40,7 +40,7 @@ pub(in crate::api::pbc::service) async fn get(
     service: &Service,
     request: RpbCounterGetReq,
     receipt: &mut Receipt,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, PbcRefusal> {
     let (Some(bucket), Some(key)) = (request.bucket, request.key) else {
         return Ok(Reply::CounterGet(RpbCounterGetResp::default()));
     };
@@ -64,11 +64,11 @@ pub(super) async fn increment(
     options: (WriteOptions, &UpdateGuarantees),
     return_value: bool,
     receipt: &mut Receipt,
-) -> Result<Option<i64>, Refusal> {
+) -> Result<Option<i64>, PbcRefusal> {
     let bucket = datatype::bucket(&service.engine, &name.bucket)?;
     let value = datatype::increment(&service.engine, name, &bucket, amount, options, return_value, receipt).await;
     let value = value.map_err(|error| match error {
-        EngineError::MustAllowMult => Refusal::CounterWithoutSiblings,
+        EngineError::MustAllowMult => PbcRefusal::CounterWithoutSiblings,
         other => other.into(),
     })?;
     Ok(value?)

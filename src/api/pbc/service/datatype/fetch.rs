@@ -5,7 +5,7 @@ use crate::api::pbc::message::generated::{DtFetchReq, DtFetchResp};
 use crate::api::pbc::message::value::{EncodedReply, ValueReply};
 use crate::api::pbc::service::Service;
 use crate::api::pbc::service::fields::{quorum, required, timeout};
-use crate::api::pbc::service::refusal::Refusal;
+use crate::api::pbc::service::refusal::PbcRefusal;
 use crate::api::riak::{ReplyValue, datatype, type_number};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::{EngineError, Fetched, ReadOptions};
@@ -17,7 +17,7 @@ pub(in crate::api::pbc::service) async fn fetch(
     service: &Service,
     request: DtFetchReq,
     receipt: &mut Receipt,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, PbcRefusal> {
     let Some(bucket_type) = request.r#type else { return Err(untyped()) };
     // A request without a bucket or key finds nothing.
     let is_named = request.bucket.is_some() && request.key.is_some();

@@ -8,19 +8,19 @@ pub(super) mod update;
 
 use bytes::Bytes;
 
-use crate::api::pbc::service::refusal::{AskedBy, Refusal};
+use crate::api::pbc::service::refusal::{AskedBy, PbcRefusal};
 use crate::engine::EngineError;
 
 /// The error for a data type request without a bucket type. The connection stays open.
-fn untyped() -> Refusal {
-    Refusal::NoBucketType { bucket_type: None, asked_by: AskedBy::DataType }
+fn untyped() -> PbcRefusal {
+    PbcRefusal::NoBucketType { bucket_type: None, asked_by: AskedBy::DataType }
 }
 
 /// The error for a failed data type request. These requests have their own text for a missing bucket type.
-fn refusal(error: EngineError, bucket_type: &Bytes) -> Refusal {
+fn refusal(error: EngineError, bucket_type: &Bytes) -> PbcRefusal {
     match error {
         EngineError::NoSuchType => {
-            Refusal::NoBucketType { bucket_type: Some(bucket_type.clone()), asked_by: AskedBy::DataType }
+            PbcRefusal::NoBucketType { bucket_type: Some(bucket_type.clone()), asked_by: AskedBy::DataType }
         }
         other => other.into(),
     }

@@ -2,7 +2,7 @@
 
 use crate::api::pbc::message::generated::{CounterOp, DtOp, SetOp};
 use crate::api::pbc::message::map_op::{MapOp, MapOpError, MapOpLayout, MapOpLayoutOption};
-use crate::api::pbc::service::refusal::{Defect, Refusal};
+use crate::api::pbc::service::refusal::{Defect, PbcRefusal};
 use crate::api::pbc::service::{ClientState, Service};
 use crate::domain::datatype::{Operation, SetOperation};
 
@@ -23,7 +23,7 @@ pub(super) fn operation(
     state: &mut ClientState,
     op: Option<DtOp>,
     declares_released: bool,
-) -> Result<(Operation, Layout), Refusal> {
+) -> Result<(Operation, Layout), PbcRefusal> {
     let operation = match op.unwrap_or_default() {
         DtOp { counter_op: Some(CounterOp { increment }), .. } => Operation::Counter(increment.unwrap_or(1)),
         DtOp { set_op: Some(SetOp { adds, removes }), .. } => Operation::Set(SetOperation { adds, removes }),
@@ -41,7 +41,7 @@ fn map_operation(
     state: &mut ClientState,
     op: MapOp,
     declares_released: bool,
-) -> Result<(Operation, Layout), Refusal> {
+) -> Result<(Operation, Layout), PbcRefusal> {
     let mut options = service.map_op_options(state);
     if declares_released {
         if options.layout == MapOpLayoutOption::Preview {

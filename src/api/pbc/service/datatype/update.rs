@@ -9,8 +9,8 @@ use crate::api::pbc::message::generated::DtUpdateResp;
 use crate::api::pbc::message::value::{EncodedReply, ValueReply};
 use crate::api::pbc::message::{Reply, condition};
 use crate::api::pbc::service::fields::{quorum, timeout};
-use crate::api::pbc::service::outcome::Outcome;
-use crate::api::pbc::service::refusal::{Defect, Refusal};
+use crate::api::pbc::service::outcome::PbcOutcome;
+use crate::api::pbc::service::refusal::{Defect, PbcRefusal};
 use crate::api::pbc::service::{ClientState, Service};
 use crate::api::riak::{ReplyValue, datatype};
 use crate::domain::datatype::{DataType, Operation, UpdateError};
@@ -27,7 +27,7 @@ pub(in crate::api::pbc::service) async fn update(
     state: &mut ClientState,
     mut request: Box<DtUpdateReq>,
     receipt: &mut Receipt,
-) -> Result<Outcome, Refusal> {
+) -> Result<PbcOutcome, PbcRefusal> {
     let bucket_name = BucketName {
         bucket_type: request.r#type.take().ok_or_else(untyped)?,
         bucket: request.bucket.take().ok_or(Defect::UpdateWithoutBucket)?,
@@ -40,7 +40,7 @@ pub(in crate::api::pbc::service) async fn update(
     }
     if request.conditional_op.is_some() {
         if request.op.is_some() {
-            return Err(Refusal::Condition("an update cannot have both op and conditional_op".to_owned()));
+            return Err(PbcRefusal::Condition("an update cannot have both op and conditional_op".to_owned()));
         }
         request.op = request.conditional_op.take();
     }
@@ -84,10 +84,10 @@ pub(in crate::api::pbc::service) async fn update(
     };
 
     if has_key && !return_body && context.is_none() {
-        return Ok(Outcome::Updated);
+        return Ok(PbcOutcome::Updated);
     }
     let reply = DtUpdateResp { key: (!has_key).then_some(name.key), context, ..DtUpdateResp::default() };
-    Ok(Outcome::Reply(if return_body {
+    Ok(PbcOutcome::Reply(if return_body {
         Reply::Value(EncodedReply::update(&reply, value.finish()))
     } else {
         Reply::DtUpdate(reply.into())
@@ -100,12 +100,12 @@ async fn delete(
     request: Box<DtUpdateReq>,
     guarantees: &Guarantees,
     receipt: &mut Receipt,
-) -> Result<Outcome, Refusal> {
+) -> Result<PbcOutcome, PbcRefusal> {
     let write = write_options(&request);
     let has_other_parts = request.op.is_some() || request.conditional_op.is_some() || request.return_body();
     let Some(key) = request.key.filter(|_| !has_other_parts) else {
         let reason = "conditional_delete needs a key, and cannot have an operation or return_body";
-        return Err(Refusal::Condition(reason.to_owned()));
+        return Err(PbcRefusal::Condition(reason.to_owned()));
     };
     let bucket = datatype::bucket(&service.engine, &bucket_name).map_err(refused_in(&bucket_name))?;
     let conditions = condition::decode(request.require, bucket.data_type().map_err(refused_in(&bucket_name))?)?;
@@ -114,7 +114,7 @@ async fn delete(
     let delete = DeleteRequest { context, rw: None, read: ReadOptions::default(), write };
     let outcome = service.engine.delete_if(&name, delete, guarantees, &conditions, receipt).await;
     outcome.map_err(refused_in(&name.bucket))?.into_result()?;
-    Ok(Outcome::Updated)
+    Ok(PbcOutcome::Updated)
 }
 
 /// The default bucket type supports only the counters of Riak 1.4 (`riak-behaviour.md#old-counters`).
@@ -124,10 +124,10 @@ async fn update_legacy_counter(
     request: DtUpdateReq,
     guarantees: &UpdateGuarantees,
     receipt: &mut Receipt,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, PbcRefusal> {
     let options = WriteOptions { n_val: None, timeout: None, ..write_options(&request) };
     let return_body = request.return_body();
-    let amount = request.op.and_then(|op| op.counter_op).ok_or(Refusal::CountersOnly)?.increment.unwrap_or(1);
+    let amount = request.op.and_then(|op| op.counter_op).ok_or(PbcRefusal::CountersOnly)?.increment.unwrap_or(1);
     let name = ObjectName { bucket, key: request.key.ok_or(Defect::UpdateWithoutKey)? };
     let counter_value = increment(service, &name, amount, (options, guarantees), return_body, receipt).await?;
     Ok(Reply::DtUpdate(DtUpdateResp { counter_value, ..DtUpdateResp::default() }.into()))
@@ -145,10 +145,10 @@ fn write_options(request: &DtUpdateReq) -> WriteOptions {
 }
 
 /// Converts an engine error into the refusal that Riak gives for an update in this bucket.
-fn refused_in(bucket: &BucketName) -> impl FnOnce(EngineError) -> Refusal {
+fn refused_in(bucket: &BucketName) -> impl FnOnce(EngineError) -> PbcRefusal {
     |error| match error {
-        EngineError::ConsistentUnavailable => Refusal::Condition(error.to_string()),
-        EngineError::NoDataType => Refusal::UpdateWithoutDataType,
+        EngineError::ConsistentUnavailable => PbcRefusal::Condition(error.to_string()),
+        EngineError::NoDataType => PbcRefusal::UpdateWithoutDataType,
         other => refusal(other, &bucket.bucket_type),
     }
 }

@@ -12,7 +12,7 @@ use crate::api::pbc::service::Service;
 use crate::api::pbc::service::fields::{required, timeout};
 use crate::api::pbc::service::kv::content;
 use crate::api::pbc::service::kv::name::listing_refusal;
-use crate::api::pbc::service::refusal::{QueryFault, Refusal};
+use crate::api::pbc::service::refusal::{PbcRefusal, QueryFault};
 use crate::api::pbc::service::stream::{MakeReplies, Next, ReplyStream};
 use crate::api::riak::{ReplyValue, continuation};
 use crate::domain::index::{IndexRange, Posting};
@@ -25,7 +25,10 @@ const PAGE_MAX: usize = 100;
 /// A frame with this many bytes gets no more objects. Its last object may exceed this size.
 const FRAME_SIZE_BYTES_MAX: usize = 1024 * 1024;
 
-pub(in crate::api::pbc::service) fn fold(service: &Service, request: RpbCsBucketReq) -> Result<ReplyStream, Refusal> {
+pub(in crate::api::pbc::service) fn fold(
+    service: &Service,
+    request: RpbCsBucketReq,
+) -> Result<ReplyStream, PbcRefusal> {
     let bucket = BucketName::new(request.r#type, required(request.bucket));
     let start = required(request.start_key);
     let from = match request.continuation {
@@ -67,7 +70,7 @@ struct Fold {
 }
 
 impl MakeReplies for Fold {
-    async fn next(&mut self, receipt: &mut Receipt) -> Result<Next, Refusal> {
+    async fn next(&mut self, receipt: &mut Receipt) -> Result<Next, PbcRefusal> {
         let objects = self.objects(receipt).await?;
         if !objects.is_empty() {
             return Ok(Next::More(Reply::CsBucket(RpbCsBucketResp { objects, ..RpbCsBucketResp::default() })));
@@ -80,7 +83,7 @@ impl MakeReplies for Fold {
 
 impl Fold {
     /// The objects of the next frame. The result is empty at the end.
-    async fn objects(&mut self, receipt: &mut Receipt) -> Result<Vec<RpbIndexObject>, Refusal> {
+    async fn objects(&mut self, receipt: &mut Receipt) -> Result<Vec<RpbIndexObject>, PbcRefusal> {
         let mut objects = Vec::new();
         let mut size_bytes = 0;
         while !self.is_full() && size_bytes < FRAME_SIZE_BYTES_MAX {
@@ -106,7 +109,7 @@ impl Fold {
     }
 
     /// The object in the form that a get returns. `None` if it was deleted after its key was read.
-    async fn object(&self, key: Bytes, receipt: &mut Receipt) -> Result<Option<RpbIndexObject>, Refusal> {
+    async fn object(&self, key: Bytes, receipt: &mut Receipt) -> Result<Option<RpbIndexObject>, PbcRefusal> {
         let name = ObjectName { bucket: self.bucket.clone(), key };
         let mut typed_value = ReplyValue::of_object(&self.service.engine, &name, &self.service.options)?;
         let view = self.service.engine.look(&name, Some(&mut typed_value), receipt).await?;

@@ -8,8 +8,8 @@ use crate::api::pbc::message::generated::{RpbIndexReq, RpbIndexResp, RpbPair};
 use crate::api::pbc::service::Service;
 use crate::api::pbc::service::fields::{required, timeout};
 use crate::api::pbc::service::kv::name::listing_refusal;
-use crate::api::pbc::service::outcome::Outcome;
-use crate::api::pbc::service::refusal::{Defect, QueryFault, Refusal};
+use crate::api::pbc::service::outcome::PbcOutcome;
+use crate::api::pbc::service::refusal::{Defect, PbcRefusal, QueryFault};
 use crate::api::pbc::service::stream::{MakeReplies, Next, ReplyStream};
 use crate::api::riak::index_query::{Query, Results, allows_pattern};
 use crate::api::riak::{Switch, continuation};
@@ -23,7 +23,7 @@ pub(in crate::api::pbc::service) async fn query(
     service: &Service,
     request: RpbIndexReq,
     receipt: &mut Receipt,
-) -> Result<Outcome, Refusal> {
+) -> Result<PbcOutcome, PbcRefusal> {
     let streams = request.stream == Some(true);
     service.options.check(if streams { Switch::StreamIndex } else { Switch::Index })?;
     let query = read(request)?;
@@ -31,7 +31,7 @@ pub(in crate::api::pbc::service) async fn query(
     let results = query.start(&service.engine, &service.options);
     let mut results = results.map_err(|error| listing_refusal(error, &bucket_type))?;
     if streams {
-        return Ok(Outcome::Stream(ReplyStream::new(results)));
+        return Ok(PbcOutcome::Stream(ReplyStream::new(results)));
     }
     let (mut message, mut size_bytes) = (RpbIndexResp::default(), 0);
     while let Some(page) = results.next(receipt).await? {
@@ -43,11 +43,11 @@ pub(in crate::api::pbc::service) async fn query(
         service.engine.afford(page_bytes + page.len() * size_of::<Bytes>(), receipt).await?;
         message = with_page(message, page);
     }
-    Ok(Outcome::Reply(Reply::Index(RpbIndexResp { continuation: results.continuation, ..message })))
+    Ok(PbcOutcome::Reply(Reply::Index(RpbIndexResp { continuation: results.continuation, ..message })))
 }
 
 /// Parses a query. The order of the checks matters: clients get the first error.
-fn read(request: RpbIndexReq) -> Result<Query, Refusal> {
+fn read(request: RpbIndexReq) -> Result<Query, PbcRefusal> {
     let kind = match request.qtype.map(IndexQueryType::try_from) {
         Some(Ok(kind)) => kind,
         Some(Err(_)) => return Err(Defect::UnknownQuery.into()),
@@ -100,7 +100,7 @@ fn posting_bytes(posting: &Posting) -> usize {
 /// Makes a frame for each page of postings. A last frame has the continuation and no postings, because clients ignore a
 /// continuation that comes with postings.
 impl MakeReplies for Results {
-    async fn next(&mut self, receipt: &mut Receipt) -> Result<Next, Refusal> {
+    async fn next(&mut self, receipt: &mut Receipt) -> Result<Next, PbcRefusal> {
         if let Some(page) = Results::next(self, receipt).await.map_err(stream_refusal)? {
             return Ok(Next::More(Reply::Index(with_page(RpbIndexResp::default(), page))));
         }
@@ -110,9 +110,9 @@ impl MakeReplies for Results {
 }
 
 /// The error that ends a stream.
-pub(super) fn stream_refusal(error: EngineError) -> Refusal {
+pub(super) fn stream_refusal(error: EngineError) -> PbcRefusal {
     match error {
-        EngineError::Timeout | EngineError::Store(StoreError::Unanswered { .. }) => Refusal::StreamTimeout,
+        EngineError::Timeout | EngineError::Store(StoreError::Unanswered { .. }) => PbcRefusal::StreamTimeout,
         other => other.into(),
     }
 }

@@ -4,7 +4,7 @@ use crate::api::pbc::message::Reply;
 use crate::api::pbc::message::generated::RpbDelReq;
 use crate::api::pbc::service::Service;
 use crate::api::pbc::service::fields::{quorum, timeout};
-use crate::api::pbc::service::refusal::Refusal;
+use crate::api::pbc::service::refusal::PbcRefusal;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::quorum::Quorum;
 use crate::engine::{DeleteRequest, Guarantees, ReadOptions, WriteOptions};
@@ -14,7 +14,7 @@ pub(in crate::api::pbc::service) async fn delete(
     service: &Service,
     request: RpbDelReq,
     receipt: &mut Receipt,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, PbcRefusal> {
     // A request without a bucket or key deletes nothing.
     let (Some(bucket), Some(key)) = (request.bucket, request.key) else { return Ok(Reply::Delete) };
     let name = ObjectName { bucket: BucketName::new(request.r#type, bucket), key };
@@ -41,6 +41,6 @@ pub(in crate::api::pbc::service) async fn delete(
         .delete(&name, delete, &Guarantees::default(), receipt)
         .await?
         .into_result()
-        .map_err(|_| Refusal::Stale)?;
+        .map_err(|_| PbcRefusal::Stale)?;
     Ok(Reply::Delete)
 }

@@ -4,7 +4,7 @@ use crate::api::pbc::message::Reply;
 use crate::api::pbc::message::generated::{RpbGetReq, RpbGetResp};
 use crate::api::pbc::service::Service;
 use crate::api::pbc::service::fields::{quorum, timeout};
-use crate::api::pbc::service::refusal::Refusal;
+use crate::api::pbc::service::refusal::PbcRefusal;
 use crate::api::riak::ReplyValue;
 use crate::domain::context::ObjectIdentity;
 use crate::domain::key::ObjectName;
@@ -17,7 +17,7 @@ pub(in crate::api::pbc::service) async fn get(
     service: &Service,
     request: RpbGetReq,
     receipt: &mut Receipt,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, PbcRefusal> {
     let nothing = RpbGetResp::default();
     // A request without a bucket or key finds nothing.
     let (Some(bucket), Some(key)) = (request.bucket, request.key) else { return Ok(Reply::Get(nothing)) };

@@ -8,8 +8,8 @@ use crate::api::pbc::message::Reply;
 use crate::api::pbc::message::generated::{RpbListBucketsReq, RpbListBucketsResp};
 use crate::api::pbc::service::Service;
 use crate::api::pbc::service::fields::timeout;
-use crate::api::pbc::service::outcome::Outcome;
-use crate::api::pbc::service::refusal::Refusal;
+use crate::api::pbc::service::outcome::PbcOutcome;
+use crate::api::pbc::service::refusal::PbcRefusal;
 use crate::api::pbc::service::stream::ReplyStream;
 use crate::api::riak::{LIST_BUCKETS_TIMEOUT_DEFAULT, Switch};
 use crate::domain::key::DEFAULT_TYPE;
@@ -20,7 +20,7 @@ pub(in crate::api::pbc::service) async fn list_buckets(
     service: &Service,
     request: RpbListBucketsReq,
     receipt: &mut Receipt,
-) -> Result<Outcome, Refusal> {
+) -> Result<PbcOutcome, PbcRefusal> {
     let streams = request.stream == Some(true);
     service.options.check(if streams { Switch::StreamListBuckets } else { Switch::ListBuckets })?;
     let bucket_type = request.r#type.unwrap_or(Bytes::from_static(DEFAULT_TYPE));
@@ -31,14 +31,14 @@ pub(in crate::api::pbc::service) async fn list_buckets(
         return collect(service, listing, receipt).await;
     }
     let frame = |buckets, done| Reply::ListBuckets(RpbListBucketsResp { buckets, done });
-    Ok(Outcome::Stream(ReplyStream::new(ListingFrames { listing, frame })))
+    Ok(PbcOutcome::Stream(ReplyStream::new(ListingFrames { listing, frame })))
 }
 
-async fn collect(service: &Service, mut listing: Listing, receipt: &mut Receipt) -> Result<Outcome, Refusal> {
+async fn collect(service: &Service, mut listing: Listing, receipt: &mut Receipt) -> Result<PbcOutcome, PbcRefusal> {
     let mut buckets = Vec::new();
     while let Some(page) = listing.next(receipt).await? {
         service.engine.afford(page.iter().map(|name| size_of::<Bytes>() + name.len()).sum(), receipt).await?;
         buckets.extend(page);
     }
-    Ok(Outcome::Reply(Reply::ListBuckets(RpbListBucketsResp { buckets, done: None })))
+    Ok(PbcOutcome::Reply(Reply::ListBuckets(RpbListBucketsResp { buckets, done: None })))
 }

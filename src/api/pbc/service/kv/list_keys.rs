@@ -6,7 +6,7 @@ use crate::api::pbc::message::Reply;
 use crate::api::pbc::message::generated::{RpbListKeysReq, RpbListKeysResp};
 use crate::api::pbc::service::Service;
 use crate::api::pbc::service::fields::{required, timeout};
-use crate::api::pbc::service::refusal::Refusal;
+use crate::api::pbc::service::refusal::PbcRefusal;
 use crate::api::pbc::service::stream::ReplyStream;
 use crate::api::riak::{LIST_KEYS_TIMEOUT_DEFAULT, Switch};
 use crate::domain::key::BucketName;
@@ -14,7 +14,7 @@ use crate::domain::key::BucketName;
 pub(in crate::api::pbc::service) fn list_keys(
     service: &Service,
     request: RpbListKeysReq,
-) -> Result<ReplyStream, Refusal> {
+) -> Result<ReplyStream, PbcRefusal> {
     service.options.check(Switch::StreamListKeys)?;
     let bucket = BucketName::new(request.r#type, required(request.bucket));
     let patience = timeout(request.timeout).unwrap_or(LIST_KEYS_TIMEOUT_DEFAULT);

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::api::pbc::message::Reply;
-use crate::api::pbc::service::refusal::Refusal;
+use crate::api::pbc::service::refusal::PbcRefusal;
 use crate::api::pbc::service::stream::{MakeReplies, Next};
 use crate::engine::Listing;
 use crate::support::receipt::Receipt;
@@ -19,7 +19,7 @@ impl<F> MakeReplies for ListingFrames<F>
 where
     F: Fn(Vec<Bytes>, Option<bool>) -> Reply + Send + Sync + 'static,
 {
-    async fn next(&mut self, receipt: &mut Receipt) -> Result<Next, Refusal> {
+    async fn next(&mut self, receipt: &mut Receipt) -> Result<Next, PbcRefusal> {
         Ok(match self.listing.next(receipt).await? {
             Some(names) => Next::More((self.frame)(names, None)),
             None => Next::Last((self.frame)(Vec::new(), Some(true))),

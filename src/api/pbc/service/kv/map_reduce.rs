@@ -6,7 +6,7 @@ use crate::api::pbc::message::Reply;
 use crate::api::pbc::message::generated::{RpbMapRedReq, RpbMapRedResp};
 use crate::api::pbc::service::fields::required;
 use crate::api::pbc::service::permission::check_job;
-use crate::api::pbc::service::refusal::Refusal;
+use crate::api::pbc::service::refusal::PbcRefusal;
 use crate::api::pbc::service::stream::{MakeReplies, Next, ReplyStream};
 use crate::api::pbc::service::{ClientState, Service};
 use crate::api::riak::{Switch, start_job};
@@ -17,7 +17,7 @@ pub(in crate::api::pbc::service) async fn map_reduce(
     service: &Service,
     state: &ClientState,
     request: RpbMapRedReq,
-) -> Result<ReplyStream, Refusal> {
+) -> Result<ReplyStream, PbcRefusal> {
     let options = &service.options.map_reduce;
     service.options.check(Switch::MapReduce)?;
     let body = required(request.request);
@@ -36,7 +36,7 @@ struct Results {
 }
 
 impl MakeReplies for Results {
-    async fn next(&mut self, receipt: &mut Receipt) -> Result<Next, Refusal> {
+    async fn next(&mut self, receipt: &mut Receipt) -> Result<Next, PbcRefusal> {
         let Some((results, depends_on)) = self.sent.recv().await else {
             // The last frame has no results. Clients may rely on that.
             return Ok(Next::Last(Reply::MapReduce(RpbMapRedResp { phase: None, response: None, done: Some(true) })));

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::api::pbc::service::refusal::{AskedBy, Name, Refusal};
+use crate::api::pbc::service::refusal::{AskedBy, Name, PbcRefusal};
 use crate::domain::key::BucketName;
 use crate::engine::EngineError;
 
@@ -11,22 +11,22 @@ pub(in crate::api::pbc::service) fn checked(
     bucket_type: Option<Bytes>,
     bucket: Option<Bytes>,
     key: Option<&Bytes>,
-) -> Result<BucketName, Refusal> {
+) -> Result<BucketName, PbcRefusal> {
     let bucket = bucket.unwrap_or_default();
     if bucket.is_empty() {
-        return Err(Refusal::EmptyName(Name::Bucket));
+        return Err(PbcRefusal::EmptyName(Name::Bucket));
     }
     if key.is_some_and(Bytes::is_empty) {
-        return Err(Refusal::EmptyName(Name::Key));
+        return Err(PbcRefusal::EmptyName(Name::Key));
     }
     if bucket_type.as_ref().is_some_and(Bytes::is_empty) {
-        return Err(Refusal::EmptyName(Name::Type));
+        return Err(PbcRefusal::EmptyName(Name::Type));
     }
     Ok(BucketName::new(bucket_type, bucket))
 }
 
 /// The error for a listing, query or fold that cannot begin.
-pub(in crate::api::pbc::service) fn listing_refusal(error: EngineError, bucket_type: &Bytes) -> Refusal {
+pub(in crate::api::pbc::service) fn listing_refusal(error: EngineError, bucket_type: &Bytes) -> PbcRefusal {
     match error {
         EngineError::NoSuchType => no_bucket_type(bucket_type),
         other => other.into(),
@@ -34,6 +34,6 @@ pub(in crate::api::pbc::service) fn listing_refusal(error: EngineError, bucket_t
 }
 
 /// The error with which listings and bucket properties report a missing type.
-pub(in crate::api::pbc::service) fn no_bucket_type(bucket_type: &Bytes) -> Refusal {
-    Refusal::NoBucketType { bucket_type: Some(bucket_type.clone()), asked_by: AskedBy::Bucket }
+pub(in crate::api::pbc::service) fn no_bucket_type(bucket_type: &Bytes) -> PbcRefusal {
+    PbcRefusal::NoBucketType { bucket_type: Some(bucket_type.clone()), asked_by: AskedBy::Bucket }
 }

@@ -5,7 +5,7 @@ use crate::api::pbc::message::Reply;
 use crate::api::pbc::message::generated::{RpbPutReq, RpbPutResp};
 use crate::api::pbc::service::Service;
 use crate::api::pbc::service::fields::{quorum, timeout};
-use crate::api::pbc::service::refusal::{Defect, Refusal};
+use crate::api::pbc::service::refusal::{Defect, PbcRefusal};
 use crate::api::riak::ReplyValue;
 use crate::api::riak::content_message;
 use crate::domain::dot::Dot;
@@ -19,7 +19,7 @@ pub(in crate::api::pbc::service) async fn put(
     service: &Service,
     request: Box<RpbPutReq>,
     receipt: &mut Receipt,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, PbcRefusal> {
     let Some(content) = request.content else { return Err(Defect::PutWithoutContent.into()) };
     let bucket = name::checked(request.r#type, request.bucket, request.key.as_ref())?;
     let is_new = request.key.is_none();
@@ -50,10 +50,10 @@ pub(in crate::api::pbc::service) async fn put(
     let sink = (!head).then_some(&mut typed_value as _);
     let view = service.engine.put(&name, put, &Guarantees::default(), sink, receipt).await;
     let view = view.map_err(|error| match error {
-        EngineError::UpdateLimit(limit) => Refusal::Metadata(limit),
+        EngineError::UpdateLimit(limit) => PbcRefusal::Metadata(limit),
         other => other.into(),
     })?;
-    let Some(view) = view.into_result().map_err(|_| Refusal::Stale)? else {
+    let Some(view) = view.into_result().map_err(|_| PbcRefusal::Stale)? else {
         return Ok(Reply::Put(RpbPutResp { key: generated, ..RpbPutResp::default() }));
     };
     let written = view.siblings.iter().map(|(dot, _)| *dot).max_by_key(|dot| dot.time);

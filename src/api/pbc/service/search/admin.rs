@@ -8,14 +8,14 @@ use crate::api::pbc::message::generated::*;
 use crate::api::pbc::message::search::{indexes_reply, schema_reply};
 use crate::api::pbc::service::Service;
 use crate::api::pbc::service::fields::required;
-use crate::api::pbc::service::refusal::{Refusal, SearchTask};
+use crate::api::pbc::service::refusal::{PbcRefusal, SearchTask};
 use crate::search::{IndexInfo, SearchError};
 use crate::support::receipt::Receipt;
 
 pub(in crate::api::pbc::service) fn get_index(
     service: &Service,
     request: RpbYokozunaIndexGetReq,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, PbcRefusal> {
     let search = service.search(Code::RpbYokozunaIndexGetReq)?;
     let indexes = match request.name {
         Some(name) => vec![search.index(&name).ok_or_else(|| SearchTask::Find.failed(&name, SearchError::NoIndex))?],
@@ -32,7 +32,7 @@ pub(in crate::api::pbc::service) fn get_index(
 pub(in crate::api::pbc::service) async fn put_index(
     service: &Service,
     request: RpbYokozunaIndexPutReq,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, PbcRefusal> {
     let search = service.search(Code::RpbYokozunaIndexPutReq)?;
     let RpbYokozunaIndex { name, schema, n_val } = request.index.unwrap_or_default();
     let (name, timeout) = (required(name), request.timeout.map(|ms| Duration::from_millis(ms.into())));
@@ -46,7 +46,7 @@ pub(in crate::api::pbc::service) async fn put_index(
 pub(in crate::api::pbc::service) async fn delete_index(
     service: &Service,
     request: RpbYokozunaIndexDeleteReq,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, PbcRefusal> {
     let search = service.search(Code::RpbYokozunaIndexDeleteReq)?;
     let name = required(request.name);
     search.delete_index(&name).await.map_err(|error| SearchTask::Find.failed(&name, error))?;
@@ -57,7 +57,7 @@ pub(in crate::api::pbc::service) async fn get_schema(
     service: &Service,
     request: RpbYokozunaSchemaGetReq,
     receipt: &mut Receipt,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, PbcRefusal> {
     let search = service.search(Code::RpbYokozunaSchemaGetReq)?;
     let name = required(request.name);
     let content =
@@ -69,7 +69,7 @@ pub(in crate::api::pbc::service) async fn get_schema(
 pub(in crate::api::pbc::service) async fn put_schema(
     service: &Service,
     request: RpbYokozunaSchemaPutReq,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, PbcRefusal> {
     let search = service.search(Code::RpbYokozunaSchemaPutReq)?;
     let RpbYokozunaSchema { name, content } = request.schema.unwrap_or_default();
     let name = required(name);

@@ -11,7 +11,7 @@ use crate::api::pbc::message::generated::RpbSearchQueryReq;
 use crate::api::pbc::message::search::{query_reply, write_doc, write_totals};
 use crate::api::pbc::service::Service;
 use crate::api::pbc::service::fields::required;
-use crate::api::pbc::service::refusal::{Refusal, SearchTask};
+use crate::api::pbc::service::refusal::{PbcRefusal, SearchTask};
 use crate::search::Output;
 use crate::search::solr::answer::StoredField;
 use crate::search::solr::request::Dialect;
@@ -23,10 +23,10 @@ pub(in crate::api::pbc::service) async fn query(
     service: &Service,
     request: &RpbSearchQueryReq,
     receipt: &mut Receipt,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, PbcRefusal> {
     let (search, reply_bytes_max) = (service.search(Code::RpbSearchQueryReq)?, service.options.reply_size_bytes_max);
     if request.q().is_empty() {
-        return Err(Refusal::MissingQuery);
+        return Err(PbcRefusal::MissingQuery);
     }
     let index = required(request.index.clone());
     let answered =

@@ -127,19 +127,14 @@ impl CatchUp<'_> {
 
     async fn advance(&self, shard: Shard, lanes: Lanes, end: Time, failures: &Failures) -> Result<(), StoreError> {
         let (datacenters, id) = (self.datacenters, self.datacenters.id);
-        let mut entries = Vec::new();
         if !failures.is_empty() {
             let cursors: Vec<_> = lanes.map(|lane| (Entry::Cursor(id, lane), end)).collect();
-            datacenters.record_with(&cursors, failures.encode()).await?;
+            datacenters.record_with(&cursors, failures.encode()).await
         } else if lanes == shard.lanes() {
-            return datacenters.record(&[(Entry::Position(id, shard), end)]).await;
+            datacenters.record(&[(Entry::Position(id, shard), end)]).await
         } else {
-            entries.extend(lanes.map(|lane| (Entry::LanePosition(id, lane), end)));
+            datacenters.record(&lanes.map(|lane| (Entry::LanePosition(id, lane), end)).collect::<Vec<_>>()).await
         }
-        // Release 0.4.0 reads only the positions of whole shards.
-        let of_shard = self.progress(shard.lanes()).position_of(&|_| true);
-        entries.extend(of_shard.map(|time| (Entry::Position(id, shard), time)));
-        if entries.is_empty() { Ok(()) } else { datacenters.record(&entries).await }
     }
 
     /// Returns the entry's error, if any. Fails only if a datacenter is unreachable.

@@ -90,7 +90,6 @@ pub(in crate::store::cassandra) async fn run(writer: &Writer, resolve: &ResolveR
         this.repeat(|| this.check_leases()),
         this.repeat(|| this.check_failures()),
         this.repeat(|| this.scan()),
-        this.repeat(|| this.copy_old_keys()),
         this.repeat(|| this.trim())
     );
 }
@@ -145,8 +144,7 @@ impl CatchUp<'_> {
     /// Looks for gaps in the journal. One server does this for its datacenter, because the cost grows with the servers.
     async fn check_leases(&self) -> Result<(), StoreError> {
         let (datacenters, started) = (self.datacenters, self.datacenters.now());
-        let checker = datacenters.observed().state.lease_checker(datacenters.id, started);
-        if self.writer.reader.leases.grant().is_none_or(|grant| checker != Some(grant.actor)) {
+        if !self.is_first_server() {
             return Ok(());
         }
         if !datacenters.are_reachable() {

@@ -33,15 +33,8 @@ const SCANNED_TOGETHER: usize = 128;
 const FAILURES_MAX: usize = 8;
 
 enum Pass {
-    First {
-        horizon: Time,
-        skipped: Mutex<Failures>,
-    },
-    Second {
-        skipped: Failures,
-    },
-    /// Not part of a full scan. It skips nothing.
-    OldKeys,
+    First { horizon: Time, skipped: Mutex<Failures> },
+    Second { skipped: Failures },
 }
 
 impl CatchUp<'_> {
@@ -72,17 +65,6 @@ impl CatchUp<'_> {
         Ok(())
     }
 
-    /// Copies all idempotency keys once after an upgrade, because release 0.4.0 does not journal them.
-    pub(super) async fn copy_old_keys(&self) -> Result<(), StoreError> {
-        let (datacenters, horizon) = (self.datacenters, self.horizon());
-        let is_due = datacenters.observed().state.must_copy_old_keys(datacenters.id, horizon);
-        if !is_due || !self.is_first_server() {
-            return Ok(());
-        }
-        Box::pin(self.scan_keys(&Pass::OldKeys)).await?;
-        datacenters.record(&[(Entry::OldKeysCopied(datacenters.id), horizon)]).await
-    }
-
     async fn run_pass(&self, pass: &Pass) -> Result<(), StoreError> {
         let list =
             || async { self.datacenters.requests.database.bucket_types().await.map_err(|error| error.told(true)) };
@@ -107,7 +89,6 @@ impl CatchUp<'_> {
             let is_skipped = match pass {
                 Pass::First { skipped, .. } => skipped.lock().await.0.contains_key(bucket_type),
                 Pass::Second { skipped } => !skipped.0.contains_key(bucket_type),
-                Pass::OldKeys => false,
             };
             if is_skipped {
                 return Ok(T::default());

@@ -9,11 +9,11 @@ use crate::api::http::request::Head;
 use crate::api::http::response::{self, Response};
 use crate::api::http::riak::ask::Ask;
 use crate::api::http::riak::decide::Resource;
-use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::error::HttpRefusal;
 use crate::api::http::riak::negotiate::Chosen;
 use crate::engine::decode_aside;
 use crate::search::Output;
-use crate::search::solr::Rejection;
+use crate::search::solr::BadDocument;
 use crate::search::solr::extract::{ExtractError, Extractor};
 use crate::support::erlang::print::text;
 
@@ -25,10 +25,10 @@ pub(super) struct Extract;
 impl Resource for Extract {
     const METHODS: &'static [Method] = &[Method::PUT];
 
-    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
+    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, HttpRefusal> {
         let value = ask.body().await?;
         if value.is_empty() {
-            return Err(Refusal::malformed("no content was given\n"));
+            return Err(HttpRefusal::malformed("no content was given\n"));
         }
         let extractor = extractor(ask.head)?;
         if value.len() > BYTES_MAX {
@@ -37,23 +37,23 @@ impl Resource for Extract {
         ask.api.engine.afford(BYTES_MAX, ask.receipt).await?;
         let mut out = Output::new(BYTES_MAX);
         let mut take =
-            |name: &[u8], value: &[u8]| write_member(&mut out, name, value).map_err(|_| Rejection::too_large());
+            |name: &[u8], value: &[u8]| write_member(&mut out, name, value).map_err(|_| BadDocument::too_large());
         match decode_aside(value.len(), || extractor.run(&value, BYTES_MAX, &mut take)) {
             Ok(()) => Ok(response::json(StatusCode::OK, [b"{", &out.bytes[..], b"}"].concat())),
-            Err(ExtractError::Malformed(reason)) => Err(Refusal::malformed(reason + "\n")),
-            Err(ExtractError::Rejected(_)) => Err(Refusal::ExtractTooLarge { bytes_max: BYTES_MAX }),
+            Err(ExtractError::Malformed(reason)) => Err(HttpRefusal::malformed(reason + "\n")),
+            Err(ExtractError::Rejected(_)) => Err(HttpRefusal::ExtractTooLarge { bytes_max: BYTES_MAX }),
         }
     }
 }
 
-fn extractor(head: &Head) -> Result<Extractor, Refusal> {
+fn extractor(head: &Head) -> Result<Extractor, HttpRefusal> {
     if let Some(name) = head.header("yz-extractor") {
         return Extractor::named(&name)
-            .ok_or_else(|| Refusal::Extract(format!("there is no extractor {}", text(&name))));
+            .ok_or_else(|| HttpRefusal::Extract(format!("there is no extractor {}", text(&name))));
     }
     let media_type = head.media_type().unwrap_or("undefined");
     Extractor::of_content_type(media_type.as_bytes())
-        .ok_or_else(|| Refusal::Extract(format!("no extractor registered for content-type {media_type}")))
+        .ok_or_else(|| HttpRefusal::Extract(format!("no extractor registered for content-type {media_type}")))
 }
 
 fn write_member(out: &mut Output, name: &[u8], value: &[u8]) -> io::Result<()> {

@@ -10,7 +10,7 @@ use crate::api::http::request::{Head, form_pairs};
 use crate::api::http::response::{self, Response};
 use crate::api::http::riak::ask::Ask;
 use crate::api::http::riak::decide::Resource;
-use crate::api::http::riak::error::{Refusal, search_status};
+use crate::api::http::riak::error::{HttpRefusal, search_status};
 use crate::api::http::riak::negotiate::{Chosen, Offer};
 use crate::api::riak::search::error_text;
 use crate::search::solr::request::Dialect;
@@ -31,12 +31,12 @@ impl Resource for Query {
         Offer::to_all()
     }
 
-    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
+    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, HttpRefusal> {
         let form = if ask.head.is_read() { Bytes::new() } else { ask.body().await? };
         let began = Instant::now();
         let refusal = |error: SearchError, parameters: &[_]| {
             let (status, message) = (search_status(&error).as_u16(), error_text(&error, &self.index));
-            Refusal::of_search(error, SolrResponse::new(parameters, began.elapsed()).error(status, &message))
+            HttpRefusal::of_search(error, SolrResponse::new(parameters, began.elapsed()).error(status, &message))
         };
         let parameters = Arc::new(parameters(ask.head, &form).map_err(|error| {
             let format = request::parameters(ask.head.parameter("wt").map(|format| ("wt", format)));
@@ -60,7 +60,7 @@ impl Resource for Query {
     }
 }
 
-/// Those of a form replace those of the URL.
+/// The parameters in a form replace those in the URL.
 fn parameters(head: &Head, form: &[u8]) -> Result<Vec<(String, String)>, QueryError> {
     // An escape has three bytes.
     request::check_size(0, form.len() / 3)?;

@@ -12,21 +12,19 @@ use super::read_view::ReadView;
 use super::requirements::Requirements;
 use super::{
     DataTypeBucket, DeleteRequest, Engine, EngineError, Guarantees, PutRequest, Update, UpdateGuarantees,
-    UpdateOutcome, WriteOptions,
+    UpdateOutcome, UpdatedObject, WriteOptions,
 };
 use crate::domain::datatype::condition::Conditions;
 use crate::domain::datatype::value::ValueSink;
 use crate::domain::idempotency::{Fingerprint, IdempotencyKey};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::metadata::MetadataSize;
+use crate::domain::precondition::Unmet;
 use crate::domain::props::BucketProps;
 use crate::domain::selection::{LiveCells, Selection};
-use crate::store::transactions;
 use crate::store::used_keys::KeyedWrite;
-use crate::support::receipt::{Receipt, StoreError};
+use crate::support::receipt::Receipt;
 use crate::support::telemetry::operation::Operation;
-
-pub(crate) const TRANSACTION_OBJECTS_MAX: usize = transactions::OBJECTS_MAX;
 
 pub(crate) enum Action {
     Put(PutRequest),
@@ -40,6 +38,23 @@ pub(crate) enum Action {
 pub(crate) struct WriteRequest {
     pub(crate) action: Action,
     pub(crate) guarantees: UpdateGuarantees,
+}
+
+impl WriteRequest {
+    pub(crate) fn lacks_context(&self) -> bool {
+        matches!(&self.action, Action::Put(put) if put.context.is_none())
+    }
+}
+
+impl UpdateOutcome {
+    /// The object that was opened for the response, if any. Deleting a missing object counts as a success.
+    pub(crate) fn into_object(self) -> Result<Option<UpdatedObject>, Unmet> {
+        match self {
+            Self::AppliedAndOpened(object) => Ok(Some(object)),
+            Self::Applied | Self::AppliedAndRead(_) | Self::Unmet(Unmet::Missing(_)) => Ok(None),
+            Self::Unmet(unmet) => Err(unmet),
+        }
+    }
 }
 
 /// The writes of a transaction. They are counted as they are parsed, because parsed writes need much more memory than
@@ -67,7 +82,7 @@ impl TransactionWrites {
         self.elements += elements;
         self.names_bytes = self.names_bytes.saturating_add(names_bytes);
         if self.elements > limits.elements_max || self.names_bytes > limits.names_size_bytes_max {
-            return Err(StoreError::LargeTransaction { elements_max: limits.elements_max }.into());
+            return Err(EngineError::LargeTransaction { elements_max: limits.elements_max }.into());
         }
         self.writes.push((name, request));
         Ok(())
@@ -117,13 +132,13 @@ impl Engine {
     }
 
     /// Runs the checks of a write that need no stored data.
-    pub(crate) fn validate(&self, name: &ObjectName, request: WriteRequest) -> Result<(), EngineError> {
+    pub(super) fn validate(&self, name: &ObjectName, request: WriteRequest) -> Result<(), EngineError> {
         let props = self.props_for(name, &request.action)?;
         self.plan(name, &props, request.action, &request.guarantees)?.validate()
     }
 
     /// Whether an earlier attempt of a write, with the same idempotency key, was applied.
-    pub(crate) async fn was_applied(
+    pub(super) async fn was_applied(
         &self,
         name: &ObjectName,
         request: WriteRequest,
@@ -138,7 +153,7 @@ impl Engine {
     /// # Errors
     /// When the store has no transactions.
     pub(crate) fn check_transactions(&self) -> Result<(), EngineError> {
-        Ok(self.inner.store.abilities().transactions().map(drop)?)
+        self.inner.local().map(drop)
     }
 
     /// Applies all writes or none. Their objects must be distinct. If there is an idempotency key, all writes

@@ -1,24 +1,29 @@
-//! [Transactions](crate::store::transactions), each of which is one entry of the log.
+//! Transactions and maintenance. Each transaction is one entry of the log.
 
 use std::sync::atomic::Ordering;
-use std::sync::{Mutex, PoisonError};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
 
 use super::log_entry::LogEntry;
-use super::objects::read;
+use super::objects::{read, tombstones};
 use super::store::{EmbeddedStore, afforded};
 use super::tree::layers::TreeView;
 use super::tree::view::View;
-use super::{row_key, row_value};
+use super::{bucket_sizes, row_key, row_value};
 use crate::domain::cell::{CellKey, Path};
 use crate::domain::delta::Delta;
 use crate::domain::idempotency::UsedKey;
 use crate::domain::key::ObjectName;
-use crate::store::transactions::{ReadView, Transactions};
-use crate::store::{ObjectState, OpenObject, StoreFuture, records};
+use crate::store::local::{ReadView, TombstonePage};
+use crate::store::{Control, LocalStore, ObjectState, OpenObject, StoreFuture, records};
 use crate::support::receipt::{Receipt, StoreError};
+use crate::support::telemetry::task::spawn_blocking;
+use crate::support::telemetry::top::snapshot::DiskUsage;
 use crate::support::telemetry::work;
 
-impl Transactions for EmbeddedStore {
+impl LocalStore for EmbeddedStore {
     fn commit_together(
         &self,
         deltas: Vec<(ObjectName, Delta)>,
@@ -49,6 +54,46 @@ impl Transactions for EmbeddedStore {
         receipt.note(&self.commits.watermarks, self.commits.queue().position);
         Ok(Box::new(PinnedView { store: self, view: Mutex::new(view) }))
     }
+
+    fn tombstones(&self, after: Option<Bytes>) -> StoreFuture<'_, TombstonePage> {
+        Box::pin(async move {
+            let view = self.tree().view();
+            let found = spawn_blocking("a scan", move || tombstones::search(&view, after));
+            found.await.unwrap_or(Err(StoreError::Closed))
+        })
+    }
+
+    fn compact(&self) -> StoreFuture<'_, (u64, u64)> {
+        Box::pin(async move {
+            let before = self.tree().stored().size_bytes();
+            let (order, done) = oneshot::channel();
+            self.commits.merge_signal.order(order);
+            done.await.unwrap_or_else(|_| Err(self.failure().unwrap_or(StoreError::Closed)))?;
+            Ok((before, self.tree().stored().size_bytes()))
+        })
+    }
+
+    fn pin_tables(&self) -> StoreFuture<'_, Box<dyn Send>> {
+        Box::pin(async move {
+            if !self.tree().stored().damaged_files().is_empty() {
+                return Err(StoreError::Damaged { what: "a table cannot be read; see `ombak repair --help`" });
+            }
+            self.commits.flush_for_copy().await?;
+            Ok(Box::new(self.tree().stored()) as Box<dyn Send>)
+        })
+    }
+
+    fn bucket_sizes(&self) -> StoreFuture<'static, DiskUsage> {
+        let tree = self.tree().clone();
+        let estimate = move || bucket_sizes::estimate(&tree.stored(), &|| tree.tables().is_stopping());
+        Box::pin(async {
+            spawn_blocking("an estimate of bucket sizes", estimate).await.map_err(|_| StoreError::Closed)?
+        })
+    }
+
+    fn can_spare(&self, bytes: u64) -> bool {
+        self.commits.space().admit_compaction(bytes).is_ok()
+    }
 }
 
 struct PinnedView<'a> {
@@ -61,7 +106,7 @@ impl PinnedView<'_> {
         &self,
         read: impl FnOnce(&TreeView) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
-        let view = self.view.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let view = self.view.lock().clone();
         self.store.read_with(&mut Receipt::default(), move |_| read(&view)).await
     }
 }

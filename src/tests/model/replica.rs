@@ -1,15 +1,14 @@
-//! The cells and floors of one object in memory, and how they are merged. The memory store keeps objects in this form,
-//! and tests compare the other stores with it.
+//! The cells and floors of one object in memory, and how they are merged. Tests compare the stores with it.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use super::cell::{Cell, CellKey};
-use super::context::CausalContext;
-use super::delta::Delta;
-use super::dot::ActorId;
-use super::floor::{Floor, FloorTarget, Floors};
-use super::selection::{LiveCells, Selection};
+use crate::domain::cell::{Cell, CellKey};
+use crate::domain::context::CausalContext;
+use crate::domain::delta::Delta;
+use crate::domain::dot::ActorId;
+use crate::domain::floor::{Floor, FloorTarget, Floors};
+use crate::domain::selection::{LiveCells, Selection};
 
 /// A replica of one object. It takes the later of two cells, and joins the contexts of two floors. All data types are
 /// merged like this. Deltas may come in any order and more than once, and the state is always the same.

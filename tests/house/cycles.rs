@@ -1,4 +1,4 @@
-//! Finds circles: modules of a room that use each other, directly or through other modules.
+//! Finds cycles: submodules of one module that use each other, directly or through other modules.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +30,7 @@ fn from_root(library: &BTreeMap<Place, Module>, module: &Module, path: &[String]
     module.resolve(path).or_else(below)
 }
 
-/// The modules of its room that a module uses. A re-export alone is no use.
+/// The other submodules of its component that a module uses. A re-export alone is no use.
 fn used(library: &BTreeMap<Place, Module>, module: &Module) -> BTreeSet<Place> {
     let imports = module.mentions.iter().filter(|mention| mention.kind == Kind::Import);
     let imports: Vec<Place> = imports.filter_map(|mention| from_root(library, module, &mention.path)).collect();
@@ -56,7 +56,7 @@ fn reached<'a>(uses: &'a BTreeMap<Place, BTreeSet<Place>>, from: &'a Place) -> B
 }
 
 #[test]
-fn no_modules_of_a_room_stand_in_a_circle() {
+fn no_submodules_form_a_cycle() {
     let library = library();
     let uses: BTreeMap<Place, BTreeSet<Place>> =
         library.iter().map(|(place, module)| (place.clone(), used(library, module))).collect();
