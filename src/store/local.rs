@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::maps::MapDelta;
+use super::partition::MapDelta;
 use super::{ObjectState, OpenObject, StoreFuture};
 use crate::domain::cell::{Cell, CellKey};
 use crate::domain::context::CausalContext;

@@ -3,11 +3,10 @@
 use bytes::Bytes;
 
 use super::{RecordStore, StoreFuture};
-use crate::domain::atomix::{Digest, MapEntry, MapKey, Numbers, Partition, Partitions};
+use crate::domain::atomix::{Digest, MapEntry, MapKey, Partition};
 use crate::support::receipt::Receipt;
 
-pub(crate) use super::partition::PartitionEntry;
-pub(crate) use super::partition::PartitionState;
+pub(crate) use super::partition::{MapDelta, PartitionEntry, PartitionState};
 
 pub(crate) use crate::domain::atomix::{Change, KeyPage, PageLimits};
 
@@ -71,31 +70,6 @@ pub trait MapStore: RecordStore {
         removed_before_ms: u64,
         limit: usize,
     ) -> StoreFuture<'_, Vec<Tombstone>>;
-}
-
-/// One or several mutations of a partition that are committed together.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MapDelta {
-    pub partition: Partition,
-    /// The number of partitions. It decides in which partition a key is, so it must stay the same.
-    pub partitions: Partitions,
-    /// The partition's numbers after this delta. The last entry has the position `numbers.position`, and the others
-    /// have the positions before it.
-    pub numbers: Numbers,
-    /// The time of the write, in milliseconds of the caller's clock.
-    pub written_ms: u64,
-    /// The new entries of keys, in order.
-    pub entries: Vec<(MapKey, MapEntry)>,
-    /// Removed keys that the store may forget, unless they have been written again.
-    pub forgotten: Vec<(MapKey, Digest)>,
-}
-
-impl MapDelta {
-    /// The entries with their positions.
-    pub(crate) fn positioned(&self) -> impl Iterator<Item = (u64, &MapKey, &MapEntry)> {
-        let first = (self.numbers.position + 1).saturating_sub(self.entries.len() as u64);
-        (first..).zip(&self.entries).map(|(position, (key, entry))| (position, key, entry))
-    }
 }
 
 /// A removed key.

@@ -46,7 +46,7 @@ fn a_server_reports_only_its_own_connections() {
     wait_until("the limit is reported", || is_at_limit(&full));
     assert!(!is_at_limit(&idle));
     let connections = |server| {
-        let sample: serde_json::Value = serde_json::from_str(&command(server, "top --json").unwrap()).unwrap();
+        let sample: serde_json::Value = serde_json::from_str(&command(server, "top --json --once").unwrap()).unwrap();
         sample["connections"].as_u64()
     };
     assert_eq!([connections(&full), connections(&idle)], [Some(1), Some(0)]);
