@@ -19,7 +19,6 @@ use crate::conductor::End;
 use crate::failover::trace;
 use crate::program::Place;
 use crate::settings::SETTINGS;
-use crate::support::ombak;
 
 pub struct Cluster {
     clients: Clients,
