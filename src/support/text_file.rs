@@ -8,7 +8,7 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Chain, Cursor, Read};
 use std::path::Path;
 
-use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
+use encoding_rs::{DecoderResult, Encoding};
 use zeroize::Zeroizing;
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
@@ -42,15 +42,38 @@ pub(crate) fn secret_warning(path: &Path, secret: &str) -> Option<String> {
     })
 }
 
-/// Decodes the first bytes of a text, which were read ahead, and then the rest.
-type Decoder<R> = DecodeReaderBytes<Chain<Cursor<Vec<u8>>, R>, Vec<u8>>;
+/// Converts UTF-16 to UTF-8. Broken UTF-16 becomes a byte that is not valid UTF-8, so that its line is refused.
+struct Decoder<R> {
+    /// The first bytes, which were read ahead, and then the rest.
+    input: BufReader<Chain<Cursor<Vec<u8>>, R>>,
+    utf16: Option<encoding_rs::Decoder>,
+}
+
+impl<R: Read> Read for Decoder<R> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        while let Some(utf16) = &mut self.utf16 {
+            let bytes = self.input.fill_buf()?;
+            let (is_last, room) = (bytes.is_empty(), out.len() - 1);
+            let (result, read, written) = utf16.decode_to_utf8_without_replacement(bytes, &mut out[..room], is_last);
+            self.input.consume(read);
+            if let DecoderResult::Malformed(..) = result {
+                out[written] = 0xff;
+                return Ok(written + 1);
+            }
+            self.utf16.take_if(|_| is_last);
+            if written > 0 {
+                return Ok(written);
+            }
+        }
+        self.input.read(out)
+    }
+}
 
 /// The lines of a text, without their ends. Only one line is in memory at a time.
 ///
 /// A line that is too long or is not text gives an error of the kind `InvalidData`. The next line can still be read.
 pub(crate) struct Lines<R> {
     input: BufReader<Decoder<R>>,
-    /// The decoder replaces broken UTF-16 with U+FFFD, so such a text must not contain that character.
     is_utf16: bool,
     line_bytes_max: usize,
     number: u64,
@@ -64,12 +87,10 @@ impl<R: Read> Lines<R> {
     /// The text is UTF-8, unless it begins with the byte order mark of UTF-16.
     pub(crate) fn new(mut input: R, line_bytes_max: usize) -> io::Result<Self> {
         let mut start = Vec::new();
-        let length = input.by_ref().take(3).read_to_end(&mut start)?;
-        let is_utf16 = matches!(start[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
-        // The decoder does not recognize a mark that nothing follows.
-        start.retain(|_| !is_utf16 || length > 2);
-        let input =
-            BufReader::new(DecodeReaderBytesBuilder::new().utf8_passthru(true).build(Cursor::new(start).chain(input)));
+        input.by_ref().take(2).read_to_end(&mut start)?;
+        let utf16 = Encoding::for_bom(&start).map(|(encoding, _)| encoding.new_decoder_with_bom_removal());
+        let is_utf16 = utf16.is_some();
+        let input = BufReader::new(Decoder { input: BufReader::new(Cursor::new(start).chain(input)), utf16 });
         Ok(Self { input, is_utf16, line_bytes_max, number: 0, is_after_cr: false, is_in_line: false })
     }
 
@@ -105,7 +126,7 @@ impl<R: Read> Lines<R> {
                 break (part, end);
             }
         };
-        if self.is_utf16 && memchr::memmem::find(&part, "\u{fffd}".as_bytes()).is_some() {
+        if self.is_utf16 && part.contains(&0xff) {
             return Err(invalid(self.number, "is not valid UTF-16: save the file as UTF-8"));
         }
         // Where files were joined, each has its own mark.
@@ -189,7 +210,7 @@ mod tests {
     #[test]
     fn every_encoding_and_line_end_gives_the_same_text_in_pieces_of_any_size() {
         // In UTF-16, the last character has the bytes of CR and LF.
-        let clean = "a é\n\n 🌊 \u{d0a}\n";
+        let clean = "a é\u{fffd}\n\n 🌊 \u{d0a}\n";
         for (mark, end) in ["", "\u{feff}"].into_iter().flat_map(|mark| ["\n", "\r\n", "\r"].map(|end| (mark, end))) {
             let text = mark.to_owned() + &clean.replace('\n', end);
             for bytes in [&text, text.trim_end()].into_iter().flat_map(encodings) {
