@@ -9,10 +9,11 @@
 #           `map+register` and `fetch-map+register` give each map a register with a time. With `+deadline`, expire_at_field names it
 #           `map+ttl` and `put+ttl` give the bucket a TTL. `map-renewing` is `map-plain` with a later deadline in each update
 #           `batch` and `transaction` are the same two updates of maps through /v1, without and with `atomic`
+#           `suffixed` and `document` are the same update of four fields through /v1, without and with `document=true`
 #   PIPELINE   requests in flight, for the workloads of `ombak bench` (default: 1)
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-[ $# -gt 0 ] || { sed -n 2,12p "$0" >&2; exit 2; }
+[ $# -gt 0 ] || { sed -n 2,13p "$0" >&2; exit 2; }
 # shellcheck source=../tests/support/server.sh
 . "$root/tests/support/server.sh"
 need_program
@@ -38,11 +39,16 @@ updates() { # WORKLOAD FIRST LAST
     done | "$client" pbc call --host "127.0.0.1:$PORT" - >/dev/null
 }
 
-batches() { # WORKLOAD COUNT
+posts() { # WORKLOAD COUNT
     local atomic=false update='"update": {"n_counter": 1, "r_register": "text"}'
     [ "$1" = batch ] || atomic=true
-    curl -fsS "http://127.0.0.1:$HTTP_PORT/v1/types/maps/buckets/b/write#[1-$2]" -H 'Content-Type: application/json' \
-        -d '{"atomic": '$atomic', "writes": [{"key": "a", '"$update"'}, {"key": "b", '"$update"'}]}' >/dev/null
+    local route=write body='{"atomic": '$atomic', "writes": [{"key": "a", '"$update"'}, {"key": "b", '"$update"'}]}'
+    # shellcheck disable=SC2016 # The operators are JSON.
+    case $1 in
+        suffixed) route=keys/a body='{"update": {"n_counter": 1, "r_register": "text", "f_flag": true, "s_set": {"add": ["m"]}}}' ;;
+        document) route='keys/a?document=true' body='{"update": {"n": {"$increment": 1}, "r": "text", "f": true, "s": {"$add": ["m"]}}}' ;;
+    esac
+    curl -fsS "http://127.0.0.1:$HTTP_PORT/v1/types/maps/buckets/b/$route#[1-$2]" -H 'Content-Type: application/json' -d "$body" >/dev/null
 }
 
 set_props() { # TYPE BUCKET PROPERTIES
@@ -72,11 +78,11 @@ measure() { # DIR WORKLOAD [MEMBERS]
     local bench=("$client" bench --host "127.0.0.1:$PORT" --connections 1 --pipeline "${PIPELINE:-1}" --keys "$keys" ${3:+--members "$3"} --warm-up-ms 0 --json)
     # These workloads store their objects first. So an update finds all members there.
     case $2 in map | set) reads=fetch-$2 ;; esac
-    if [[ $2 = batch || $2 = transaction ]]; then
+    if [[ $2 =~ ^(batch|transaction|suffixed|document)$ ]]; then
         requests=$((250 * seconds))
-        batches "$2" 500
+        posts "$2" 500
         callgrind_control --dump=before "$SERVER_PID" >/dev/null 2>&1
-        batches "$2" "$requests"
+        posts "$2" "$requests"
     elif [[ $2 = map-* ]]; then
         requests=$((500 * seconds))
         [ "$2" != map-renewing ] || set_props maps b '"expire_at_field": "r_register"'

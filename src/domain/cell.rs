@@ -21,6 +21,10 @@ pub enum FieldKind {
     Set,
 }
 
+impl FieldKind {
+    pub(crate) const ALL: [Self; 5] = [Self::Counter, Self::Register, Self::Map, Self::Flag, Self::Set];
+}
+
 /// The identity of a field of a map. A map may have one field of each kind under the same name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FieldName {
@@ -57,6 +61,22 @@ impl Path {
             Self::root().child(field)
         } else {
             Self(Some(outer.into_iter().chain([field]).collect()))
+        }
+    }
+
+    /// The path of a name in a document. The kind of the last field is only a placeholder.
+    pub(crate) fn of_names(names: impl IntoIterator<Item = Bytes>) -> Self {
+        let maps: Vec<_> = names.into_iter().map(|name| FieldName { name, kind: FieldKind::Map }).collect();
+        Self::from(maps).with_kind(FieldKind::Register)
+    }
+
+    /// The path of the field that has the same name as the last one, and this kind.
+    pub(crate) fn with_kind(&self, kind: FieldKind) -> Self {
+        match self.fields().split_last() {
+            Some((last, outer)) if last.kind != kind => {
+                Self::of(outer.to_vec(), FieldName { name: last.name.clone(), kind })
+            }
+            _ => self.clone(),
         }
     }
 
@@ -110,7 +130,7 @@ pub enum Element {
     Hll,
     /// One plain value of the object, named by the time of its dot. Only the root has this element.
     Sibling(Time),
-    /// A set's member.
+    /// A set's member, or the [tag](super::tag::Tag) of a register.
     Member(Bytes),
 }
 

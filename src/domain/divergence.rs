@@ -312,9 +312,14 @@ impl Divergence {
 /// Marks the delta of a map replacement if it changes a counter.
 pub(crate) fn mark_replacement(delta: &mut Delta) {
     if delta.puts.iter().any(|cell| cell.key.element == Element::Counter) {
-        let context = [Dot { actor: delta.dot.actor, time: Time(1) }].into_iter().collect();
-        delta.floors.push(Floor { target: replacement_mark(), context });
+        mark_dependent(delta);
     }
+}
+
+/// Marks a delta that was computed from stored values. It merges like a replacement.
+pub(crate) fn mark_dependent(delta: &mut Delta) {
+    let context = [Dot { actor: delta.dot.actor, time: Time(1) }].into_iter().collect();
+    delta.floors.push(Floor { target: replacement_mark(), context });
 }
 
 /// The root never has a register, so a floor there removes nothing, and earlier releases can apply it.

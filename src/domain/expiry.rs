@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cell::{Cell, CellKey, Element, FieldKind, FieldName, Path, Payload};
 use super::content::Content;
+use super::datatype::document::{Change, Leaf};
 use super::datatype::{FieldOperation, Operation, paths};
 use super::deadline::{self, InvalidDeadline};
 use super::delta::Delta;
@@ -240,13 +241,22 @@ impl Expiry {
 
     /// Checks the deadlines that an operation assigns, and returns the last one.
     pub(crate) fn check_operation(&self, operation: &Operation) -> Result<Option<Duration>, InvalidDeadline> {
-        let (Some(field), Operation::Map(map)) = (self.register_field(), operation) else { return Ok(None) };
-        map.updates.iter().try_fold(None, |last, update| match &update.operation {
-            FieldOperation::Register(value) if update.name == field.name => {
-                deadline::parse(value.as_deref().unwrap_or_default())
+        let Some(field) = self.register_field() else { return Ok(None) };
+        match operation {
+            Operation::Map(map) => {
+                let mut updates = map.updates.iter().filter(|update| update.name == field.name);
+                updates.try_fold(None, |last, update| match &update.operation {
+                    FieldOperation::Typed(value) if value.text == "null" => Ok(None),
+                    operation => operation.assigned_text().map_or(Ok(last), deadline::parse),
+                })
             }
-            _ => Ok(last),
-        })
+            Operation::Document(patch) => match patch.get(&field.name) {
+                Some(Change::Assign(leaf)) if *leaf != Leaf::Null => deadline::parse(leaf.content()),
+                Some(Change::Object(_) | Change::AssignSet(_) | Change::Items(_)) => Err(InvalidDeadline::Other),
+                _ => Ok(None),
+            },
+            _ => Ok(None),
+        }
     }
 
     /// Checks the deadline in the metadata of a new plain value, and returns it.

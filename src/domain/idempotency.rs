@@ -11,6 +11,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 use super::cell::FieldName;
 use super::content::Content;
 use super::datatype::condition::{Conditions, Predicate};
+use super::datatype::document::{Change, Leaf, Patch};
 use super::datatype::{FieldOperation, MapOperation, Operation, SetOperation};
 use super::dot::{Dot, Time};
 use super::key::ObjectName;
@@ -175,6 +176,10 @@ impl Fingerprint {
                 Predicate::RegisterAtMost(bound) => hash.number(9).bytes(bound),
                 Predicate::SumAtLeast(bound) => hash.number(10).bytes(bound),
                 Predicate::SumAtMost(bound) => hash.number(11).bytes(bound),
+                Predicate::Document(test) => hash
+                    .number(12)
+                    .bytes(test.comparison.name().as_bytes())
+                    .list(&test.operands, |hash, operand| hash.list(operand.as_slice(), Self::leaf)),
             }
         })
     }
@@ -194,7 +199,33 @@ impl Fingerprint {
             Operation::Set(set) => self.set(set),
             Operation::GSet(members) | Operation::Hll(members) => self.members(members),
             Operation::Map(map) => self.map(map),
+            Operation::Document(patch) => self.bytes(b"document").patch(patch),
         }
+    }
+
+    fn patch(&mut self, patch: &Patch) -> &mut Self {
+        self.number(patch.replaces.into()).list(&patch.changes, |hash, (name, change)| hash.bytes(name).change(change))
+    }
+
+    fn change(&mut self, change: &Change) -> &mut Self {
+        match change {
+            Change::Assign(leaf) => self.number(0).leaf(leaf),
+            Change::Now => self.number(1),
+            Change::AssignSet(members) => self.number(2).members(members),
+            Change::Object(patch) => self.number(3).patch(patch),
+            Change::Siblings(siblings) => self.number(4).list(siblings, Self::change),
+            Change::Unset => self.number(5),
+            Change::Increment(amount) => self.number(6).bytes(amount),
+            Change::Items(items) => self
+                .number(7)
+                .list(items.added.as_slice(), |hash, members| hash.members(members))
+                .list(items.appended.as_slice(), |hash, items| hash.list(items, Self::leaf))
+                .members(&Vec::from_iter(items.removed.iter().map(|item| item.term().into()))),
+        }
+    }
+
+    fn leaf(&mut self, leaf: &Leaf) -> &mut Self {
+        self.bytes(leaf.type_name().as_bytes()).bytes(leaf.content())
     }
 
     fn set(&mut self, set: &SetOperation) -> &mut Self {
@@ -216,6 +247,9 @@ impl Fingerprint {
                 FieldOperation::Counter(amount) => hash.number(amount.cast_unsigned()),
                 FieldOperation::Set(set) => hash.set(set),
                 FieldOperation::Register(value) => hash.optional(value),
+                FieldOperation::Typed(value) | FieldOperation::Edited(value) => {
+                    hash.members(std::slice::from_ref(&value.text))
+                }
                 FieldOperation::Flag(is_enabled) => hash.number((*is_enabled).into()),
                 FieldOperation::Map(map) => hash.map(map),
             }

@@ -12,8 +12,7 @@ use super::key::quoted;
 /// The first byte. Neither a plain context nor one of Riak begins with it, so nothing takes it for one.
 const MAGIC: u8 = 0x0c;
 /// The position of a kind is its number in a context.
-const KINDS: [FieldKind; 5] =
-    [FieldKind::Counter, FieldKind::Register, FieldKind::Map, FieldKind::Flag, FieldKind::Set];
+const KINDS: [FieldKind; 5] = FieldKind::ALL;
 
 /// The members or fields from one on, and before another. Without `until` there is no end.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,9 +91,26 @@ impl PartContext {
         match operation {
             Operation::Set(set) => self.check_set(&Path::root(), set)?,
             Operation::Map(map) => self.check_map(&Path::root(), map)?,
+            Operation::Document(patch) => {
+                // A read of a name has shown all its kinds.
+                let mut removals = patch.removals();
+                self.keep_shown_kind(&Path::root(), &mut removals);
+                self.check_map(&Path::root(), &removals)?;
+            }
             Operation::Counter(_) | Operation::GSet(_) | Operation::Hll(_) => {}
         }
         Ok(self.seen)
+    }
+
+    /// Gives the removals of the name that was shown the kind in this context's path.
+    fn keep_shown_kind(&self, path: &Path, map: &mut MapOperation) {
+        let Some(next) = self.path.fields().get(path.fields().len()) else { return };
+        map.removes.iter_mut().filter(|field| field.name == next.name).for_each(|field| field.kind = next.kind);
+        for update in map.updates.iter_mut().filter(|update| update.name == next.name) {
+            if let FieldOperation::Map(inner) = &mut update.operation {
+                self.keep_shown_kind(&path.child(next.clone()), inner);
+            }
+        }
     }
 
     fn check_set(&self, path: &Path, set: &SetOperation) -> Result<(), PartError> {
@@ -121,7 +137,7 @@ impl PartContext {
             FieldOperation::Set(set) => self.check_set(&path.child(update.field()), set),
             FieldOperation::Map(inner) => self.check_map(&path.child(update.field()), inner),
             FieldOperation::Flag(false) => self.check_field(path, &update.field()),
-            FieldOperation::Flag(true) | FieldOperation::Counter(_) | FieldOperation::Register(_) => Ok(()),
+            _ => Ok(()),
         })
     }
 

@@ -19,6 +19,7 @@ pub(crate) enum Reason {
     NotPresent,
     OverLimit,
     Conflict,
+    WrongType,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -50,7 +51,7 @@ impl Reason {
             Self::Exists => Some(Unmet::Matches(Version::default())),
             Self::Stale => Some(Unmet::Stale),
             Self::OtherTtl => Some(Unmet::OtherTtl),
-            Self::Invalid | Self::NotPresent | Self::OverLimit | Self::Conflict => None,
+            Self::Invalid | Self::NotPresent | Self::OverLimit | Self::Conflict | Self::WrongType => None,
         }
     }
 
@@ -66,12 +67,15 @@ impl Reason {
             Self::NotPresent => 133,
             Self::OverLimit => 134,
             Self::Conflict => 135,
+            Self::WrongType => 136,
         }
     }
 
     fn from_number(number: u8) -> Self {
-        use Reason::{Changed, Condition, Conflict, Exists, Invalid, NotPresent, OtherTtl, OverLimit, Stale};
-        let known = [Changed, Exists, Stale, OtherTtl, Invalid, NotPresent, OverLimit];
+        use Reason::{
+            Changed, Condition, Conflict, Exists, Invalid, NotPresent, OtherTtl, OverLimit, Stale, WrongType,
+        };
+        let known = [Changed, Exists, Stale, OtherTtl, Invalid, NotPresent, OverLimit, WrongType];
         match known.into_iter().find(|reason| reason.number() == number) {
             Some(reason) => reason,
             None if usize::from(number) < CONDITIONS_MAX => Condition(number),

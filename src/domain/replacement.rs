@@ -89,7 +89,7 @@ fn longest_name_bytes(operation: &Operation) -> usize {
     match operation {
         Operation::Set(SetOperation { adds, .. }) | Operation::GSet(adds) => longest_of(adds),
         Operation::Map(map) => longest_in(map),
-        Operation::Counter(_) | Operation::Hll(_) => 0,
+        Operation::Counter(_) | Operation::Hll(_) | Operation::Document(_) => 0,
     }
 }
 
@@ -112,7 +112,7 @@ fn halve(operation: &mut Operation) -> Option<Operation> {
         Operation::Set(set) => halve_set(set).map(Operation::Set),
         Operation::GSet(members) => halve_list(members).map(Operation::GSet),
         Operation::Map(map) => halve_map(map).map(Operation::Map),
-        Operation::Counter(_) | Operation::Hll(_) => None,
+        Operation::Counter(_) | Operation::Hll(_) | Operation::Document(_) => None,
     }
 }
 

@@ -1,9 +1,10 @@
 //! The parts of an object that an operation reads from a store, and the live cells that it gets.
 
-use super::cell::{Cell, CellKey, Element, Path, Payload};
+use super::cell::{Cell, CellKey, Element, FieldKind, Path, Payload};
 use super::content::Content;
 use super::context::CausalContext;
 use super::dot::{Dot, Time};
+use super::tag::Tag;
 
 /// Up to this number, cells are searched one by one.
 const FEW_CELLS_MAX: usize = 4;
@@ -72,6 +73,8 @@ pub enum Selection {
     Key(CellKey),
     /// The data type content at a path or under it.
     Subtree(Path),
+    /// The fields of every kind that have the last name of a path, without the contents of sets and maps.
+    Name(Path),
     Siblings,
 }
 
@@ -82,8 +85,28 @@ impl Selection {
         match self {
             Self::Key(wanted) => wanted.is_same(key),
             Self::Subtree(path) => !matches!(key.element, Element::Sibling(_)) && key.path.is_within(path),
+            Self::Name(path) => match (path.fields().split_last(), key.path.fields().split_last()) {
+                (Some((wanted, map)), Some((field, outer))) => {
+                    let is_member = field.kind == FieldKind::Set && key.element != Element::Presence;
+                    !is_member && wanted.name == field.name && map == outer
+                }
+                _ => false,
+            },
             Self::Siblings => matches!(key.element, Element::Sibling(_)),
         }
+    }
+
+    /// The keys that [`Self::Name`] takes in a field of one kind. The presence is the first.
+    pub(crate) fn keys_of_name(path: &Path, kind: FieldKind) -> impl Iterator<Item = CellKey> + use<> {
+        let (path, tags) = (path.with_kind(kind), Tag::ALL.into_iter().filter(move |_| kind == FieldKind::Register));
+        let value = match kind {
+            FieldKind::Counter => Some(Element::Counter),
+            FieldKind::Register => Some(Element::Register),
+            FieldKind::Flag => Some(Element::Flag),
+            FieldKind::Map | FieldKind::Set => None,
+        };
+        let elements = [Element::Presence].into_iter().chain(value).chain(tags.map(Tag::element));
+        elements.map(move |element| CellKey { path: path.clone(), element })
     }
 
     /// The selections for a whole object.

@@ -31,6 +31,10 @@ impl DataTypeBucket {
         if self.props.allow_mult { Ok(()) } else { Err(EngineError::MustAllowMult) }
     }
 
+    pub(crate) fn keeps_siblings(&self) -> bool {
+        self.props.keeps_siblings()
+    }
+
     /// The bucket's data type.
     ///
     /// # Errors

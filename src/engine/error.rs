@@ -3,6 +3,7 @@
 use thiserror::Error;
 
 use crate::domain::context::ContextError;
+use crate::domain::datatype::document::DocumentError;
 use crate::domain::datatype::limits::LimitError;
 use crate::domain::datatype::{DataType, UpdateError};
 use crate::domain::deadline::InvalidDeadline;
@@ -29,6 +30,12 @@ pub enum EngineError {
     /// A data type update was refused.
     #[error(transparent)]
     Update(#[from] UpdateError),
+    /// The stored document does not allow a patch.
+    #[error(transparent)]
+    Document(#[from] DocumentError),
+    /// A patch must run again while it excludes other servers, and possibly with the whole map.
+    #[error("the update must exclude concurrent writes")]
+    NeedsExclusion { reads_whole: bool },
     /// An update exceeds a limit.
     #[error(transparent)]
     UpdateLimit(#[from] LimitError),
@@ -58,7 +65,8 @@ pub enum EngineError {
     Precommit(Hook),
     /// The request needs conditions that hold across all servers, but the store checks them per server.
     #[error(
-        "field conditions, map replacements and strongly consistent buckets need cassandra_conditional = \"cluster\""
+        "field conditions, map replacements, updates that depend on a stored value and strongly consistent buckets \
+         need cassandra_conditional = \"cluster\""
     )]
     ConsistentUnavailable,
     /// The bucket does not keep siblings, which data types need.
@@ -165,6 +173,8 @@ pub(crate) enum RefusedFor {
     OverLimit,
     #[error("conflicted with the stored object")]
     Conflict,
+    #[error("did not match the type of a stored value")]
+    WrongType,
 }
 
 impl EngineError {
@@ -176,9 +186,13 @@ impl EngineError {
             | Self::Index(_)
             | Self::Props(_)
             | Self::InvalidDeadline(_)
+            | Self::Document(DocumentError::DottedName(_) | DocumentError::AssignsWithContext(_))
             | Self::RefusedBefore { fault: RefusedFor::Invalid } => ErrorClass::Invalid,
             Self::NoSuchType => ErrorClass::NoSuchType,
-            Self::NoDataType | Self::DataTypeMismatch { .. } => ErrorClass::WrongType,
+            Self::NoDataType
+            | Self::DataTypeMismatch { .. }
+            | Self::Document(DocumentError::WrongType { .. })
+            | Self::RefusedBefore { fault: RefusedFor::WrongType } => ErrorClass::WrongType,
             Self::Update(UpdateError::MemberNotPresent(_) | UpdateError::FieldNotPresent(_))
             | Self::RefusedBefore { fault: RefusedFor::NotPresent } => ErrorClass::NotPresent,
             Self::UpdateLimit(_)
@@ -187,6 +201,7 @@ impl EngineError {
             | Self::Object(ObjectError::TooLarge(_))
             | Self::LargeTransaction { .. }
             | Self::MapTooLarge
+            | Self::Document(DocumentError::LargeList(_) | DocumentError::LargeNumber(_))
             | Self::RefusedBefore { fault: RefusedFor::OverLimit } => ErrorClass::OverLimit,
             Self::Update(UpdateError::CounterOverflow | UpdateError::FieldExists)
             | Self::Object(_)
@@ -201,7 +216,7 @@ impl EngineError {
             Self::KeyReused => ErrorClass::KeyReused,
             Self::ValueTooLarge => ErrorClass::ResponseTooLarge,
             Self::Timeout | Self::WrongClock => ErrorClass::Unavailable,
-            Self::LaterRelease { .. } | Self::Random(_) => ErrorClass::Fault,
+            Self::LaterRelease { .. } | Self::Random(_) | Self::NeedsExclusion { .. } => ErrorClass::Fault,
         }
     }
 

@@ -39,6 +39,8 @@ pub enum InspectError {
     /// The request counts something that is neither a set nor a map.
     #[error("only a set or a map can be counted")]
     NotACollection,
+    #[error("the name has values of several types: read the object around it, or read its fields by their suffixes")]
+    Siblings,
 }
 
 impl From<StoreError> for InspectError {
@@ -128,6 +130,17 @@ impl Engine {
 
     /// Counts the members of the set at a path, or the fields of the map there. This reads all of them.
     pub async fn count(&self, name: &ObjectName, path: &Path, receipt: &mut Receipt) -> Result<u64, InspectError> {
+        self.count_distinct(name, path, |a, b| a == b, receipt).await
+    }
+
+    /// Like [`count`](Self::count), but neighbours count once if `is_same` holds.
+    pub(super) async fn count_distinct(
+        &self,
+        name: &ObjectName,
+        path: &Path,
+        is_same: fn(&CellKey, &CellKey) -> bool,
+        receipt: &mut Receipt,
+    ) -> Result<u64, InspectError> {
         let (kind, _) = self.find(name, path, None, receipt).await?;
         let depth = path.fields().len();
         let counts = |cell: &Cell| match &cell.key.element {
@@ -144,7 +157,7 @@ impl Engine {
         while let Some(page) = pages.next(&mut receipt.memory).await? {
             for cell in page.into_iter().filter(counts) {
                 // Several actors may have written the same thing.
-                if last.as_ref() != Some(&cell.key) {
+                if !last.as_ref().is_some_and(|last| is_same(last, &cell.key)) {
                     count += 1;
                     last = Some(cell.key);
                 }

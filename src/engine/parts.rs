@@ -198,7 +198,20 @@ impl Engine {
         &self,
         name: &ObjectName,
         path: Path,
-        PageRequest { after, count_max, size_bytes_max }: PageRequest<FieldName>,
+        request: PageRequest<FieldName>,
+        receipt: &mut Receipt,
+    ) -> Result<(Fields, PartContext), InspectError> {
+        let from = request.after.as_ref().map(field_after);
+        self.fields_from(name, path, (from, false), (request.count_max, request.size_bytes_max), receipt).await
+    }
+
+    /// With `by_name`, the fields of a name count as one, and stay on one page.
+    pub(super) async fn fields_from(
+        &self,
+        name: &ObjectName,
+        path: Path,
+        (from, by_name): (Option<FieldName>, bool),
+        (count_max, size_bytes_max): (usize, usize),
         receipt: &mut Receipt,
     ) -> Result<(Fields, PartContext), InspectError> {
         let (kind, _) = self.find(name, &path, None, receipt).await?;
@@ -206,8 +219,8 @@ impl Engine {
             return Err(InspectError::NotAMap);
         }
         let depth = path.fields().len();
-        let from = after.as_ref().map_or_else(first_field, field_after);
-        let start = after.map(|_| CellKey { path: path.child(from.clone()), element: Element::Presence });
+        let start = from.clone().map(|from| CellKey { path: path.child(from), element: Element::Presence });
+        let from = from.unwrap_or_else(first_field);
         let mut pages = self.open_part(name, &path, start, receipt).await?;
         let mut builder = ValueBuilder::new(DataType::Map);
         let mut folder = Folder::at(&path, kind, &mut builder);
@@ -219,11 +232,12 @@ impl Engine {
             for cell in &page {
                 let Some(field) = cell.key.path.fields().get(depth) else { continue };
                 if last.as_ref() != Some(field) {
-                    if count == count_max || size_bytes > size_bytes_max {
+                    let is_new = !by_name || last.as_ref().is_none_or(|last| last.name != field.name);
+                    if is_new && (count == count_max || size_bytes > size_bytes_max) {
                         until = Some(field.clone());
                         break 'pages;
                     }
-                    (count, last) = (count + 1, Some(field.clone()));
+                    (count, last) = (count + usize::from(is_new), Some(field.clone()));
                 }
                 let is_presence = cell.key.element == Element::Presence && cell.key.path.fields().len() == depth + 1;
                 is_inside = is_collection(field) && !is_presence;

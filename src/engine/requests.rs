@@ -19,6 +19,8 @@ pub(crate) struct Guarantees {
     pub(crate) preconditions: Preconditions,
     /// The context that the object must have. It fails like [`PutCondition::if_not_modified`].
     pub(crate) if_context: Option<Bytes>,
+    /// Whether a put is refused if the object has changed since its context was read.
+    pub(crate) needs_current_context: bool,
     pub(crate) sync_on_write: Option<SyncOnWrite>,
     pub(crate) idempotency_key: Option<IdempotencyKey>,
     /// Whether a refusal that depends on the stored data uses the idempotency key, so that retries get it too.
@@ -39,7 +41,7 @@ pub(crate) struct Guarantees {
 impl Guarantees {
     #[inline]
     pub(super) fn is_conditional(&self) -> bool {
-        !self.preconditions.is_empty() || self.if_context.is_some()
+        !self.preconditions.is_empty() || self.if_context.is_some() || self.needs_current_context
     }
 }
 

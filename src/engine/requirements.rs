@@ -35,9 +35,7 @@ impl<'a> Requirements<'a> {
         }
         Ok(match write.unmet(seen)? {
             // A delete of a missing object succeeds, so a failed condition takes precedence.
-            passed @ (None | Some(Unmet::Missing(_))) => {
-                self.conditions.check(seen).err().map(Unmet::Condition).or(passed)
-            }
+            passed @ (None | Some(Unmet::Missing(_))) => write.unmet_among(self.conditions, seen).or(passed),
             unmet => unmet,
         })
     }

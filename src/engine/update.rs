@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 
 use super::coordinator::{Change, Coordinator, Ending, Kind, Planned, Resolution, Size, Write};
 use super::datatypes::DataTypeBucket;
+use super::documents::{self, Access};
 use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
 use super::reads::send_value;
 use super::{Engine, EngineError, UpdateGuarantees, WriteOptions, check_hooks};
@@ -87,7 +88,17 @@ impl Engine {
         update.returns_value = sink.is_some();
 
         let mut coordinator = Coordinator::default();
-        let ending = coordinator.run(&mut write, &mut update, key, sink.as_deref_mut(), receipt).await?;
+        let demand = write.demand;
+        let ending = loop {
+            match coordinator.run(&mut write, &mut update, key, sink.as_deref_mut(), receipt).await {
+                Err(EngineError::NeedsExclusion { reads_whole }) => {
+                    coordinator = Coordinator::default();
+                    write.demand = Demand { is_conditional: true, ..demand };
+                    (update.is_exclusive, update.reads_whole) = (true, update.reads_whole || reads_whole);
+                }
+                ending => break ending?,
+            }
+        };
         let sink = sink.filter(|_| !guarantees.write.returns_object);
         match ending {
             Ending::Written | Ending::Unchanged => {}
@@ -123,8 +134,13 @@ impl Engine {
         // Only data types with removes use a context.
         let context = context.filter(|bytes| data_type.has_context() && !bytes.is_empty());
         let key = guarantees.write.keyed(name, Some(guarantees), |hash| hash.update(&operation).optional(&context));
+        let edits_register =
+            matches!(&operation, Operation::Document(patch) if self.is_shared() && patch.edits_register());
         let change = UpdateChange {
             operation,
+            // Concurrent replacements must exclude each other too, because merging them would add up their counters.
+            is_exclusive: !guarantees.conditions.is_empty() || guarantees.replaces_value || edits_register,
+            reads_whole: guarantees.replaces_value,
             guarantees,
             elements: 0,
             names_bytes: 0,
@@ -134,7 +150,7 @@ impl Engine {
         };
         let kind = if guarantees.replaces_value { Kind::Replace } else { Kind::Update };
         let mut write = Write::new(self, kind, name, props, context, options, &guarantees.write);
-        write.demand.is_conditional |= change.is_exclusive();
+        write.demand.is_conditional |= change.is_exclusive;
         Planned { write, change, key }
     }
 }
@@ -158,6 +174,10 @@ async fn answer_retry(
 pub(super) struct UpdateChange<'a> {
     operation: Operation,
     guarantees: &'a UpdateGuarantees,
+    /// Whether other servers must not run such an update at the same time.
+    is_exclusive: bool,
+    /// Whether the update tries to compare the whole map with its replacement.
+    reads_whole: bool,
     /// The number of members and fields in the operation.
     elements: usize,
     names_bytes: usize,
@@ -174,7 +194,7 @@ impl Change for UpdateChange<'_> {
         check_hooks(write.props)?;
         inner.check_name(write.name)?;
         (self.elements, self.names_bytes) = inner.options.update_limits.measure(&self.operation)?;
-        if self.is_exclusive() {
+        if self.is_exclusive {
             write.engine.check_consistency()?;
         }
         if write.expiry.register().is_some() {
@@ -214,7 +234,7 @@ impl Change for UpdateChange<'_> {
     }
 
     fn prepare<'a>(&'a mut self, write: &'a Write<'_>) -> Option<BoxFuture<'a, Result<(), EngineError>>> {
-        self.guarantees.replaces_value.then(|| Box::pin(self.prepare_edit(write)) as _)
+        (self.reads_whole && self.edit_memory.is_none()).then(|| Box::pin(self.prepare_edit(write)) as _)
     }
 
     fn size(&self) -> Size {
@@ -230,9 +250,10 @@ impl Change for UpdateChange<'_> {
 
     fn selections(&self, write: &Write<'_>) -> Vec<Selection> {
         let UpdateGuarantees { conditions, replaces_value, .. } = self.guarantees;
-        let mut selections = match replaces_value {
-            true => Vec::from_iter(self.edit_memory.is_some().then(|| Selection::Subtree(Path::root()))),
-            false => self.operation.plan(write.context.is_some() && !write.is_in_transaction),
+        let mut selections = match self.operation {
+            _ if self.edit_memory.is_some() => vec![Selection::Subtree(Path::root())],
+            Operation::Map(_) if *replaces_value => Vec::new(),
+            _ => self.operation.plan(write.context.is_some() && !write.is_in_transaction),
         };
         let needs_object = self.needs_object() || (write.is_in_transaction && write.context.is_some());
         if write.guarantees.is_conditional() || *replaces_value || needs_object {
@@ -262,6 +283,18 @@ impl Change for UpdateChange<'_> {
             context: write.context.as_ref(),
             hll_precision: write.props.hll_precision(),
         };
+        if let Operation::Document(patch) = &self.operation {
+            let request =
+                UpdateInput { assigned: write.engine.inner.clock.now().max(seen.after_assignments()), ..request };
+            let is_whole = self.edit_memory.is_some();
+            return documents::resolve(
+                patch,
+                write,
+                request,
+                seen,
+                Access { is_whole, is_preview: true, is_exclusive: true },
+            );
+        }
         Ok(match self.guarantees.replaces_value {
             true => overwrite::resolve(self.operation.clone(), request, &seen)?,
             false => resolve(&self.operation, request, seen, write.guarantees.ignores_absent)?,
@@ -290,11 +323,6 @@ impl Change for UpdateChange<'_> {
 }
 
 impl UpdateChange<'_> {
-    /// Concurrent replacements must exclude each other too, because merging them would add up their counters.
-    fn is_exclusive(&self) -> bool {
-        !self.guarantees.conditions.is_empty() || self.guarantees.replaces_value
-    }
-
     /// The presence of each field that the update adds, if those fields must be new.
     fn new_fields(&self) -> impl Iterator<Item = CellKey> {
         let adds = match &self.operation {
@@ -344,7 +372,7 @@ impl UpdateChange<'_> {
         if self.guarantees.replaces_value && write.context.as_ref().is_some_and(is_outdated) {
             return Ok(Some(Unmet::Changed));
         }
-        let unmet = write.unmet(seen)?.or_else(|| self.guarantees.conditions.check(seen).err().map(Unmet::Condition));
+        let unmet = write.unmet(seen)?.or_else(|| write.unmet_among(&self.guarantees.conditions, seen));
         Ok(unmet.or_else(|| self.check_end(write, seen)))
     }
 
@@ -390,12 +418,17 @@ impl UpdateChange<'_> {
 
     /// Consumes the operation, assigns a dot to it, and computes its delta from the cells that were read.
     fn delta(&mut self, write: &Write<'_>, seen: LiveCells) -> Result<Delta, EngineError> {
-        let operation = mem::replace(&mut self.operation, Operation::Counter(0));
         let dot = write.engine.inner.clock.draw()?;
         // A register assignment must also replace a value from a server whose clock is ahead.
         let assigned = dot.time.max(seen.after_assignments());
         let request =
             UpdateInput { dot, assigned, context: write.context.as_ref(), hll_precision: write.props.hll_precision() };
+        if let Operation::Document(patch) = &self.operation {
+            let access =
+                Access { is_whole: self.edit_memory.is_some(), is_exclusive: self.is_exclusive, is_preview: false };
+            return documents::resolve(patch, write, request, seen, access);
+        }
+        let operation = mem::replace(&mut self.operation, Operation::Counter(0));
         if self.edit_memory.is_some() {
             let edit = overwrite::edit(&operation, &seen).map_err(EngineError::from);
             let limits = write.engine.inner.options.update_limits;

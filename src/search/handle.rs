@@ -16,6 +16,7 @@ use super::limits::QUERIES_MAX;
 use super::solr::problem::ProblemPage;
 use super::status::{Board, Status};
 use crate::domain::feed::Position;
+use crate::domain::key::BucketName;
 use crate::domain::search::IndexId;
 use crate::engine::Engine;
 use crate::support::telemetry::health::Notice;
@@ -99,10 +100,11 @@ impl Search {
     pub(crate) async fn problems(
         &self,
         index: &[u8],
+        bucket: Option<BucketName>,
         after: Option<Vec<u8>>,
         limit: usize,
     ) -> Result<ProblemPage, SearchError> {
-        self.read(index, move |index| index.problems(after.unwrap_or_default(), limit)).await
+        self.read(index, move |index| index.problems(bucket.as_ref(), after.unwrap_or_default(), limit)).await
     }
 
     /// Waits until queries of an index see every write that was acknowledged before this call.

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use super::error::SearchError;
 use super::handle::Search;
 use super::index::{Index, IndexError, Keys, Limits};
+use crate::domain::key::BucketName;
 use crate::search::solr::request::Dialect;
 use crate::search::solr::{Answer, QueryError, SolrRequest};
 use crate::support::receipt::Receipt;
@@ -61,7 +62,7 @@ impl Search {
         &self,
         index: &[u8],
         parameters: &[(String, String)],
-        dialect: Dialect,
+        scope: (Dialect, Option<BucketName>),
         reply_bytes_max: usize,
         receipt: &mut Receipt,
         word: impl Fn(&Answer, &mut Output) -> io::Result<T> + Send + Sync + 'static,
@@ -73,7 +74,7 @@ impl Search {
             out.bytes.shrink_to_fit();
             Ok((out.bytes.len(), (out.bytes, more)))
         };
-        self.run(index, parameters, dialect, BYTES_MAX.max(reply_bytes_max / 2), receipt, work).await
+        self.run(index, parameters, scope, BYTES_MAX.max(reply_bytes_max / 2), receipt, work).await
     }
 
     /// The names of all matches. The receipt gets the memory for them.
@@ -86,7 +87,7 @@ impl Search {
         let work = |index: &Index, request: &SolrRequest, limits| {
             index.keys(request, limits).map(|keys| (keys.memory_bytes(), keys))
         };
-        self.run(index, parameters, Dialect::Solr, BYTES_MAX, receipt, work).await
+        self.run(index, parameters, (Dialect::Solr, None), BYTES_MAX, receipt, work).await
     }
 
     /// `work` also returns the size of its result.
@@ -94,7 +95,7 @@ impl Search {
         &self,
         index: &[u8],
         parameters: &[(String, String)],
-        dialect: Dialect,
+        scope: (Dialect, Option<BucketName>),
         bytes_max: usize,
         receipt: &mut Receipt,
         work: impl Fn(&Index, &SolrRequest, Limits) -> Result<(usize, T), IndexError> + Send + Sync + 'static,
@@ -102,7 +103,7 @@ impl Search {
         self.index(index).ok_or(SearchError::NoIndex)?;
         self.shared.engine.check_clock(index)?;
         let mut request = SolrRequest::parse(parameters, wall_clock::now())?;
-        request.dialect = dialect;
+        (request.dialect, request.bucket) = scope;
         if request.is_consistent {
             self.wait_for_writes(index).await?;
         }

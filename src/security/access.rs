@@ -1,5 +1,6 @@
 //! The rights of a client after its login.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use thiserror::Error;
@@ -61,6 +62,14 @@ impl Access {
     /// The user's name. `None` if the client did not have to log in.
     pub fn user(&self) -> Option<&str> {
         if let Holder::User(login) = &self.0 { Some(&login.user) } else { None }
+    }
+
+    /// The first buckets that the user's grants name, each after its type.
+    pub(crate) fn granted_buckets(&self, count_max: usize) -> Vec<[Vec<u8>; 2]> {
+        let Holder::User(login) = &self.0 else { return Vec::new() };
+        let rights = login.security.rights(&login.user);
+        let buckets: BTreeSet<_> = rights.iter().flat_map(|rights| rights.buckets()).collect();
+        buckets.into_iter().take(count_max).map(|(of_type, bucket)| [of_type.to_vec(), bucket.to_vec()]).collect()
     }
 
     /// Whether the client has all rights.

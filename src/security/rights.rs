@@ -107,6 +107,11 @@ impl Rights {
         Err(Denied { user: self.user.clone(), reason: Reason::Lacks { permission, place: place.to_string() } })
     }
 
+    /// The buckets on which the user has a grant of their own or of a group, with their types.
+    pub(super) fn buckets(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        self.types.iter().flat_map(|(of_type, on)| on.buckets.keys().map(|bucket| (&of_type[..], &bucket[..])))
+    }
+
     fn has(&self, permission: Permission, place: Place<'_>) -> bool {
         let on_type = |name: &[u8]| self.types.get(name);
         self.anywhere.contains(permission)

@@ -9,6 +9,7 @@ pub(crate) mod join;
 pub(crate) mod net;
 #[cfg(feature = "otlp")]
 pub(crate) mod otlp;
+pub(crate) mod raw_json;
 pub(crate) mod receipt;
 pub(crate) mod slices;
 pub(crate) mod sorting;

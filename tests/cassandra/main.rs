@@ -40,6 +40,8 @@ mod large;
 mod limits;
 mod load;
 mod logs;
+#[path = "../server/map_documents/any_store.rs"]
+mod map_documents;
 mod marks;
 #[path = "../support/released.rs"]
 mod released;

@@ -5,6 +5,7 @@ use std::thread::scope;
 use ombak::internals::message::Reply;
 
 use crate::indexing::{ALL, INDEX, attach, check_consistent_rounds, create, delete, found, reach, write};
+use crate::map_documents::{check_concurrent_changes, document, read, update};
 use crate::requests::{allow_siblings, get, put};
 use crate::support::{Server, text, wait_until};
 use crate::v1::Client;
@@ -24,6 +25,26 @@ fn two_servers_take_administration_and_large_values_from_both_sides() {
     commands_see_those_of_the_other(&servers);
     properties_are_set_at_once(&servers);
     a_large_value_is_read_while_it_is_overwritten(&servers);
+}
+
+#[test]
+fn no_increment_or_append_is_lost_between_two_servers() {
+    let keyspace = format!("two_documents_{}", std::process::id());
+    let servers = [(); 2].map(|()| Server::start_with(&settings(&keyspace, "60s")));
+    check_concurrent_changes(&servers.each_ref(), 15);
+}
+
+#[test]
+fn a_change_that_cannot_be_merged_is_refused_without_locks_between_servers() {
+    let keyspace = format!("two_unlocked_{}", std::process::id());
+    let server =
+        Server::start_with(&[("OMBAK_CASSANDRA_KEYSPACE", &keyspace), ("OMBAK_CASSANDRA_CONDITIONAL", "server")]);
+    let client = &mut Client::of(&server);
+    update(client, "k", r#"{"list":[1],"n":{"$increment":1}}"#);
+    for changes in [r#"{"list":{"$append":[2]}}"#, r#"{"list":{"$remove":[1]}}"#, r#"{"n":{"$increment":0.5}}"#] {
+        assert_eq!(client.refused("POST", &document("k"), format!(r#"{{"update":{changes}}}"#)), "409 conflict");
+    }
+    assert_eq!(read(client, "k"), r#"{"list":[1],"n":1}"#);
 }
 
 #[test]

@@ -268,9 +268,15 @@ fn an_import_goes_by_deadlines_before_ages() {
         "{invalid:?}"
     );
     assert_eq!(Client::of(&server).get(&key("maps", "invalid"))["value"], json!({ "until_register": "30m" }));
-    // The deadline comes first, so that it is in the first line of a large map.
+    // An import decides by the first line of a large map whether the map has expired.
+    for number in 0..12 {
+        let update = json!({ format!("a{number}_register"): "x".repeat(3 << 20) });
+        Client::of(&server).write("POST", &key("maps", "existing"), json!({ "update": update }));
+    }
     let export = server.printed(&["export"]);
-    assert!(export.contains(&format!(r#""value":{{"until_register":"{FUTURE}","n_counter":1}}"#)), "{export}");
+    let mut lines = export.lines().filter(|line| line.contains(r#""key":"existing""#));
+    let [first, second] = [(); 2].map(|()| serde_json::from_str::<Json>(lines.next().unwrap()).unwrap());
+    assert_eq!((&first["value"]["until_register"], &second["continued"]), (&json!(FUTURE), &json!(true)));
 }
 
 #[test]

@@ -22,6 +22,7 @@ mod idempotency;
 mod indexing;
 mod kv_model;
 mod logins;
+mod map_documents;
 mod migration;
 mod pbc;
 mod process;

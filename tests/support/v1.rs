@@ -110,8 +110,13 @@ pub struct Watcher(Client);
 impl Watcher {
     #[track_caller]
     pub fn of(server: &Server, key_path: &str) -> Watcher {
+        Self::with_query(server, key_path, "")
+    }
+
+    #[track_caller]
+    pub fn with_query(server: &Server, key_path: &str, query: &str) -> Watcher {
         let mut client = Client::of(server);
-        assert_eq!(client.begin("GET", &format!("{key_path}/watch"), &[], "").0, 200);
+        assert_eq!(client.begin("GET", &format!("{key_path}/watch{query}"), &[], "").0, 200);
         Watcher(client)
     }
 

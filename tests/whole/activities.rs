@@ -137,6 +137,7 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
         entry("consistent", Job(job(2000, consistent::race)), ""),
         entry("layouts", Job(job(2000, layouts::add_or_remove)), ""),
         entry("sales", Job(job(2000, sales::race)), ""),
+        entry("documents", Job(job(2000, sales::race_on_document)), ""),
         entry("transfers", Job(job(2000, sales::transfer)), ""),
         entry("transactions", Job(job(500, transactions::transfer)), ""),
         entry("deadlines", Job(job(1000, deadlines::outlive)), ""),

@@ -20,9 +20,9 @@ use super::output::{escaped, warn, write};
 use super::target::BucketArgs;
 use super::{CliError, CliOutcome};
 use crate::admin::config::Settings;
-use crate::api::json::raw::Raw;
 use crate::api::json::url_name::segment;
 use crate::domain::feed::Token;
+use crate::support::raw_json::Raw;
 use crate::support::text_file;
 
 /// The exit code when the token is refused, so that a script can begin anew.

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use rustix::process::{Signal, getpid, kill_process};
 use serde::Serialize;
@@ -21,7 +22,7 @@ use super::security::{administer, refusal_without_search};
 use super::{bucket_types, checkpoint, compact, dump_stream, jsonl, merge, monitor, props_warnings, riak, standby};
 use crate::api::riak::{property_json, props_reasons, stats};
 use crate::backup::archive::{MergeOptions, PromotionMode};
-use crate::backup::transfer::jsonl::ImportOptions;
+use crate::backup::transfer::jsonl::{ExportOptions, ImportOptions};
 use crate::domain::key::BucketName;
 use crate::domain::props::BucketProps;
 use crate::engine::{EngineError, InspectError, TypeError};
@@ -252,12 +253,9 @@ async fn carry_out(
             Answer::Stream(Box::new(move |on, to| Box::pin(dump_stream::serve(format, without_security, on, to))))
         }
         ControlRequest::PinTables => Answer::Stream(Box::new(|on, to| Box::pin(checkpoint::serve(on, to)))),
-        ControlRequest::Export { bucket } => {
-            Answer::Stream(Box::new(|on, to| Box::pin(jsonl::serve_export(bucket, None, on, to))))
-        }
-        ControlRequest::ExportWith { bucket, expiry_at } => {
-            Answer::Stream(Box::new(move |on, to| Box::pin(jsonl::serve_export(bucket, Some(expiry_at), on, to))))
-        }
+        ControlRequest::Export { bucket } => export(bucket, None, false),
+        ControlRequest::ExportWith { bucket, expiry_at } => export(bucket, Some(expiry_at), false),
+        ControlRequest::ExportDocuments { bucket, expiry_at } => export(bucket, expiry_at, true),
         ControlRequest::ImportJsonl => {
             Answer::Stream(Box::new(|on, to| Box::pin(jsonl::serve_import(ImportOptions::default(), on, to))))
         }
@@ -278,6 +276,11 @@ pub(super) fn stop(health: &Health, is_embedded: bool) -> Answer {
     let is_first = health.stop();
     let signalled = if is_first { kill_process(getpid(), Signal::TERM) } else { Ok(()) };
     signalled.map_or_else(Answer::failed, |()| Answer::Stopping)
+}
+
+fn export(bucket: Option<(Bytes, Bytes)>, expiry_at: Option<Duration>, as_documents: bool) -> Answer {
+    let options = ExportOptions { expiry_at, as_documents };
+    Answer::Stream(Box::new(move |on, to| Box::pin(jsonl::serve_export(bucket, options, on, to))))
 }
 
 fn node_state(admin: &Admin) -> Answer {

@@ -3,7 +3,6 @@
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
-use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -15,7 +14,7 @@ use super::connection::{Connection, Served};
 use super::error::ControlError;
 use super::request::ControlRequest;
 use super::socket::{read_on, write_reply, write_unhurried};
-use crate::backup::transfer::jsonl::{Counts, ImportOptions, Importer, LINE_START, LineSink, export};
+use crate::backup::transfer::jsonl::{Counts, ExportOptions, ImportOptions, Importer, LINE_START, LineSink, export};
 use crate::domain::key::BucketName;
 use crate::support::spill::Spill;
 
@@ -49,12 +48,13 @@ impl LinesReply {
 pub(crate) async fn request_export(
     data_dir: &Path,
     bucket: Option<BucketName>,
-    expiry_at: Option<Duration>,
+    options: ExportOptions,
     sink: &mut impl LineSink,
 ) -> Result<Ended, ControlError> {
     let io = |cause| ControlError::Io { data_dir: data_dir.to_owned(), cause };
     let bucket = bucket.map(|name| (name.bucket_type, name.bucket));
-    let request = match expiry_at {
+    let request = match options.expiry_at {
+        _ if options.as_documents => ControlRequest::ExportDocuments { bucket, expiry_at: options.expiry_at },
         None => ControlRequest::Export { bucket },
         Some(expiry_at) => ControlRequest::ExportWith { bucket, expiry_at },
     };
@@ -125,13 +125,13 @@ impl LineSink for Socket<'_> {
 /// Sends the lines of a type and bucket, or of all, and then the reply.
 pub(super) async fn serve_export(
     bucket: Option<(Bytes, Bytes)>,
-    expiry_at: Option<Duration>,
+    options: ExportOptions,
     served: &Served,
     to: &mut Connection,
 ) -> io::Result<()> {
     let bucket = bucket.map(|(bucket_type, bucket)| BucketName { bucket_type, bucket });
     let mut socket = Socket { writer: &mut to.writer, is_in_line: false };
-    let exported = export(&served.admin.engine, bucket, expiry_at, Spill::in_dir(&served.data_dir), &mut socket).await;
+    let exported = export(&served.admin.engine, bucket, options, Spill::in_dir(&served.data_dir), &mut socket).await;
     if socket.is_in_line {
         socket.write_lines(b"\n").await?;
     }

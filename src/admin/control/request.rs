@@ -99,6 +99,7 @@ requests! {
     "pin_tables": PinTables,
     "export": Export { bucket: Option<(Bytes, Bytes)> },
     "export_with": ExportWith { bucket: Option<(Bytes, Bytes)>, expiry_at: Duration },
+    "export_documents": ExportDocuments { bucket: Option<(Bytes, Bytes)>, expiry_at: Option<Duration> },
     "import_jsonl": ImportJsonl,
     "import_jsonl_with": ImportJsonlWith { options: ImportOptions },
     "import_riak": ImportRiak { plan: Box<Plan> },
@@ -113,7 +114,7 @@ impl ControlRequest {
             Self::Compact => "ombak compact",
             Self::Merge { .. } | Self::MergeWith { .. } => "ombak archive merge",
             Self::Backup { .. } | Self::PinTables => "ombak backup",
-            Self::Export { .. } | Self::ExportWith { .. } => "ombak export",
+            Self::Export { .. } | Self::ExportWith { .. } | Self::ExportDocuments { .. } => "ombak export",
             Self::ImportJsonl | Self::ImportJsonlWith { .. } | Self::ImportRiak { .. } => "ombak import",
             _ => return None,
         })
@@ -134,6 +135,7 @@ impl ControlRequest {
                 | Self::PinTables
                 | Self::Export { .. }
                 | Self::ExportWith { .. }
+                | Self::ExportDocuments { .. }
                 | Self::ImportRiak { .. }
         )
     }

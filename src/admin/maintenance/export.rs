@@ -3,7 +3,6 @@
 use std::ffi::OsString;
 use std::io::{self, BufWriter, ErrorKind, IsTerminal, Write};
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::Args;
 use indicatif::ProgressBar;
@@ -17,7 +16,7 @@ use crate::admin::config::Settings;
 use crate::admin::control::{self, ControlError};
 use crate::admin::server::with_engine;
 use crate::backup::archive::Moment;
-use crate::backup::transfer::jsonl::{Counts, LineSink, export};
+use crate::backup::transfer::jsonl::{Counts, ExportOptions, LineSink, export};
 use crate::domain::key::BucketName;
 use crate::domain::printable;
 use crate::support::spill::Spill;
@@ -36,6 +35,9 @@ pub(crate) struct ExportArgs {
     /// Evaluate expiry at this time, such as the time given to `ombak restore --at` [default: now]
     #[arg(long, value_name = "TIME")]
     expiry_at: Option<Moment>,
+    /// Write maps as JSON documents. Importing such a file turns counters into assigned numbers
+    #[arg(long)]
+    documents: bool,
 }
 
 struct Sink<W> {
@@ -63,7 +65,8 @@ impl ExportArgs {
         let (bucket, to) = (self.bucket.as_deref().map(parse_bucket).transpose()?, self.to.display());
         let unwritten = |error| failed(format!("cannot write the export to {to}: {error}"));
         let was_stale = warn_if_stale(&settings.config, "export").await?;
-        let expiry_at = self.expiry_at.map(Moment::since_epoch);
+        let options =
+            ExportOptions { expiry_at: self.expiry_at.map(Moment::since_epoch), as_documents: self.documents };
         let output = Output::create(&self.to, &settings.config.data_dir).map_err(unwritten)?;
         let is_file = output.is_partial_file();
         // Other output may reach the terminal, also through a pipe.
@@ -75,7 +78,7 @@ impl ExportArgs {
         let ended = tokio::select! {
             biased;
             Ok(()) = interrupted(), if is_file => return Err(failed("the export was interrupted; no file was created")),
-            ended = write_all(bucket, bare_name, expiry_at, &mut sink, settings) => ended,
+            ended = write_all(bucket, bare_name, options, &mut sink, settings) => ended,
         };
         match sink.error.take().map_or_else(|| sink.writer.flush(), Err) {
             // The reader has all that it wants.
@@ -105,7 +108,7 @@ impl ExportArgs {
 async fn write_all(
     bucket: Option<BucketName>,
     bare_name: Option<BareName<'_>>,
-    expiry_at: Option<Duration>,
+    options: ExportOptions,
     sink: &mut impl LineSink,
     settings: &Settings,
 ) -> Result<Counts, CliError> {
@@ -113,14 +116,14 @@ async fn write_all(
     if let Some(name) = bare_name {
         name.check_locally(&config.data_dir).await;
     }
-    let ended = match control::request_export(&config.data_dir, bucket.clone(), expiry_at, sink).await {
+    let ended = match control::request_export(&config.data_dir, bucket.clone(), options, sink).await {
         Err(ControlError::NoServer { .. }) => {
             check_stopped(config)?;
             let exported = with_engine(settings, async |engine| {
                 if let Some(name) = bare_name {
                     name.warn_if(engine.buckets().find_type(name.0.as_bytes()).is_some());
                 }
-                warn_if_behind(engine.datacenters(), export(engine, bucket, expiry_at, Spill::default(), sink)).await.0
+                warn_if_behind(engine.datacenters(), export(engine, bucket, options, Spill::default(), sink)).await.0
             });
             exported.await.map_err(failed)?.map_err(|error| error.to_string())
         }

@@ -77,6 +77,24 @@ codes! {
     UNCERTAIN "uncertain" SERVICE_UNAVAILABLE;
 }
 
+impl Code {
+    /// What the code shows about a write and its earlier attempts. `None` means only that this attempt wrote nothing.
+    fn outcome(self) -> Option<&'static str> {
+        match self {
+            Self::PRECONDITION_FAILED
+            | Self::NOT_PRESENT
+            | Self::MALFORMED
+            | Self::INVALID
+            | Self::OVER_LIMIT
+            | Self::WRONG_TYPE => Some("refused"),
+            Self::UNCERTAIN | Self::FAULT => Some("unknown"),
+            Self::APPLIED => Some("applied"),
+            Self::KEY_REUSED => Some("key_used"),
+            _ => None,
+        }
+    }
+}
+
 /// Why a request is refused.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{detail}")]
@@ -129,6 +147,9 @@ impl Problem {
     pub(super) fn json(&self) -> String {
         let Code(code, status) = self.code;
         let mut json = json!({ "title": status.canonical_reason(), "status": status.as_u16(), "code": code, "detail": self.detail });
+        if let Some(outcome) = self.code.outcome() {
+            json["outcome"] = outcome.into();
+        }
         if let Some(index) = self.condition {
             json["condition"] = index.into();
         }
@@ -274,7 +295,7 @@ impl From<InspectError> for Problem {
                 Self::new(Code::NOT_FOUND, "this key does not contain a counter, set, map or hll")
             }
             InspectError::NoSuchField => Self::new(Code::NO_SUCH_FIELD, error),
-            InspectError::NotAMap | InspectError::NotASet | InspectError::NotACollection => {
+            InspectError::NotAMap | InspectError::NotASet | InspectError::NotACollection | InspectError::Siblings => {
                 Self::new(Code::WRONG_TYPE, error)
             }
         }
@@ -326,6 +347,10 @@ impl From<OperationError> for Problem {
             }
             Fault::Condition(ConditionError::OverLimit) => Self::new(Code::OVER_LIMIT, error.fault),
             Fault::Context | Fault::Condition(_) | Fault::ConditionShape(_) => Self::new(Code::INVALID, error.fault),
+            Fault::FieldName(_) => Self::new(
+                Code::INVALID,
+                format_args!("{error}: to use names without suffixes, add document=true to the URL"),
+            ),
             _ => Self::new(Code::INVALID, error),
         }
     }

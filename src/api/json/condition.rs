@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::error::{Fault, OperationError};
 use super::operation::{Parser, take_member};
 use super::shape::{self, Mismatch};
-use super::{Dialect, field, literal};
+use super::{Dialect, document, field, literal};
 use crate::domain::cell::{FieldKind, FieldName, Path};
 use crate::domain::datatype::condition::{Condition, Conditions, Predicate};
 use crate::domain::datatype::{DataType, Operation};
@@ -23,7 +23,7 @@ impl Parser {
         text: &str,
     ) -> Result<(Operation, Option<Bytes>, Conditions), OperationError> {
         let (mut term, context) = self.body(text)?;
-        let conditions = take(&mut term, data_type)?;
+        let conditions = take(&mut term, data_type, false)?;
         Ok((self.operation(data_type, &term)?, context, conditions))
     }
 
@@ -34,7 +34,7 @@ impl Parser {
         text: &str,
     ) -> Result<(Option<Operation>, Option<Bytes>, Conditions), OperationError> {
         let (mut term, context) = self.body(text)?;
-        let conditions = take(&mut term, data_type)?;
+        let conditions = take(&mut term, data_type, false)?;
         let deletes = Object::of(&term).is_some_and(|object| {
             object.members().count() == 1 && object.get("delete").is_some_and(|value| value.is_atom("true"))
         });
@@ -43,21 +43,31 @@ impl Parser {
 }
 
 /// Removes `require` from a request body, and parses it.
-pub(crate) fn take(body: &mut Term, data_type: DataType) -> Result<Conditions, OperationError> {
+pub(crate) fn take(body: &mut Term, data_type: DataType, as_document: bool) -> Result<Conditions, OperationError> {
+    let condition = |term: &Term| condition(term, as_document && data_type == DataType::Map);
     let Some(list) = take_member(body, "require") else { return Ok(Conditions::default()) };
     let conditions =
         shape::list(&list, condition).map_err(|error| Fault::ConditionShape(error.within(b"require").to_string()))?;
     Ok(Conditions::new(conditions, data_type).map_err(Fault::Condition)?)
 }
 
-fn condition(term: &Term) -> Result<Condition, Mismatch> {
-    let wrong_count = || Mismatch::from(format!("must have {PREDICATES}, and may have one `field`"));
+fn condition(term: &Term, of_document: bool) -> Result<Condition, Mismatch> {
+    let wrong_count = || match of_document {
+        true => Mismatch::from("must have one `field` and one comparison"),
+        false => Mismatch::from(format!("must have {PREDICATES}, and may have one `field`")),
+    };
     let (mut field, mut test) = (None, None);
     for (name, value) in Object::of(term).ok_or("must be a JSON object")?.members() {
         let slot = if name == b"field" { &mut field } else { &mut test };
         if slot.replace((name, value)).is_some() {
             return Err(wrong_count());
         }
+    }
+    if let (true, Some((_, field))) = (of_document, field) {
+        let (name, operand) = test.ok_or("must have a comparison, such as `equals`")?;
+        let path = document::path(field).map_err(|error| error.within(b"field"))?;
+        let test = document::test(name, operand).map_err(|error| error.within(name))?;
+        return Ok(Condition { path, predicate: Predicate::Document(test) });
     }
     let path = field.map_or(Ok(Path::root()), |(name, value)| path(value).map_err(|error| error.within(name)))?;
     let (name, operand) = test.ok_or_else(wrong_count)?;

@@ -7,11 +7,11 @@ use bytes::Bytes;
 use super::error::{Fault, OperationError};
 use super::literal;
 use super::operation::Parser;
-use super::raw::Raw;
 use super::shape::{self, Mismatch};
 use super::text::{SPARE_BYTES, push_bytes, push_list};
 use crate::domain::content::{Content, Link};
 use crate::support::erlang::Term;
+use crate::support::raw_json::Raw;
 
 const MEDIA_TYPE: &str = "application/json";
 const NAMES: &str =

@@ -42,6 +42,12 @@ impl From<Fault> for OperationError {
     }
 }
 
+impl From<serde_json::Error> for OperationError {
+    fn from(error: serde_json::Error) -> Self {
+        Fault::Syntax(error.to_string()).into()
+    }
+}
+
 impl OperationError {
     pub(super) fn within(mut self, name: &[u8]) -> Self {
         self.place.insert(0, print::text(name));

@@ -6,7 +6,7 @@ use serde::ser::Error as _;
 use serde::{Serialize, Serializer};
 use serde_json::{Error, Value as Json};
 
-use super::raw::Raw;
+use crate::support::raw_json::Raw;
 
 struct Indented<'a>(Raw<'a>);
 
@@ -26,7 +26,7 @@ impl Serialize for Indented<'_> {
 /// The same JSON with a line for each item, and the members of objects in the order of their names.
 pub(crate) fn indented(json: &[u8]) -> Result<String, Error> {
     let text = str::from_utf8(json).map_err(Error::custom)?;
-    serde_json::to_string_pretty(&Indented(Raw::new(text).map_err(Error::custom)?))
+    serde_json::to_string_pretty(&Indented(Raw::new(text)?))
 }
 
 #[cfg(test)]

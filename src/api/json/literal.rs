@@ -1,5 +1,6 @@
 //! Parses values in the form in which reads return them. A set or map becomes the operation that builds it.
 
+use std::collections::HashSet;
 use std::str::FromStr;
 
 use bytes::Bytes;
@@ -8,6 +9,7 @@ use super::shape::{self, Mismatch};
 use super::{Dialect, field};
 use crate::domain::cell::{FieldKind, FieldName};
 use crate::domain::datatype::{FieldOperation, FieldUpdate, MapOperation, SetOperation};
+use crate::domain::tag::TypedValue;
 use crate::support::erlang::Term;
 
 pub(crate) fn number<T: FromStr>(text: &[u8]) -> Option<T> {
@@ -55,4 +57,20 @@ pub(crate) fn map(value: &Term, depth_left: usize) -> Result<MapOperation, Misma
         Ok(())
     })?;
     Ok(MapOperation { updates, ..MapOperation::default() })
+}
+
+/// The libraries of release 0.6.0 write numbers and lists as the text of registers, which must not become strings.
+/// Their requests have `final=true`, and either replace the map or remove the other kinds of each assigned name.
+pub(crate) fn keep_library_types(map: &mut MapOperation, replaces_value: bool) {
+    let cleared: HashSet<_> =
+        map.removes.iter().filter(|field| field.kind == FieldKind::Map).map(|it| &it.name).collect();
+    for FieldUpdate { name, operation } in &mut map.updates {
+        match operation {
+            FieldOperation::Register(Some(text)) if replaces_value || cleared.contains(name) => {
+                *operation = FieldOperation::Typed(TypedValue { text: text.clone(), tag: None });
+            }
+            FieldOperation::Map(inner) => keep_library_types(inner, replaces_value),
+            _ => {}
+        }
+    }
 }

@@ -4,12 +4,13 @@
 
 pub(crate) mod condition;
 pub(crate) mod content;
+pub(crate) mod document;
+mod document_writer;
 pub(crate) mod error;
 pub(crate) mod field;
 pub(crate) mod indent;
 pub(crate) mod literal;
 pub(crate) mod operation;
-pub(crate) mod raw;
 pub(crate) mod shape;
 pub(crate) mod text;
 pub(crate) mod url_name;

@@ -7,7 +7,6 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 
 use super::error::{Fault, OperationError};
-use super::raw::Raw;
 use super::{Dialect, field};
 use crate::domain::cell::{FieldKind, FieldName};
 use crate::domain::datatype::limits::LimitError;
@@ -15,6 +14,7 @@ use crate::domain::datatype::{DataType, FieldOperation, FieldUpdate, MapOperatio
 use crate::support::erlang::Term;
 use crate::support::erlang::json::{self, Object, excerpt, has_more_commas};
 use crate::support::erlang::print::{self, QUOTED_BYTES_MAX};
+use crate::support::raw_json::Raw;
 
 type Result<T, E = OperationError> = std::result::Result<T, E>;
 

@@ -5,9 +5,9 @@ use std::collections::HashSet;
 use bytes::Bytes;
 
 use super::operation::{Parser, whole_number};
-use super::raw::Raw;
 use crate::support::erlang::json::{self, Object};
 use crate::support::erlang::{Term, print};
+use crate::support::raw_json::Raw;
 
 /// JSON of the wrong shape. `place` is the path to it, as names and positions.
 #[derive(Debug, thiserror::Error)]

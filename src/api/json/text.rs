@@ -63,7 +63,7 @@ impl<'a> Encoded<'a> {
 }
 
 /// The size of what [`push_text`] appends for UTF-8.
-fn text_bytes(value: &[u8]) -> usize {
+pub(super) fn text_bytes(value: &[u8]) -> usize {
     let escaped = |byte: u8| match byte {
         b'"' | b'\\' | 8 | b'\t' | b'\n' | 12 | b'\r' => 2,
         ..b' ' => 6,

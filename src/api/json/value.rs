@@ -4,11 +4,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::{Value as Json, json};
 
-use super::text::{Encoded, enclosed, push_text};
+use super::document_writer::DocumentWriter;
+use super::text::{Encoded, enclosed, push_text, text_bytes};
 use super::{Dialect, field};
 use crate::domain::cell::FieldKind;
 use crate::domain::datatype::DataType;
+use crate::domain::datatype::document::{Event, Reader};
 use crate::domain::datatype::value::{Full, Kind, Part, ValueSink};
+use crate::domain::tag::Tag;
 
 /// A longer text changes its owner, and is not copied.
 const COPIED_BYTES_MAX: usize = 64 * 1024;
@@ -37,16 +40,48 @@ pub(crate) struct JsonValue {
     moved_bytes: usize,
     /// Whether it has met bytes for which its dialect has no form.
     has_gaps: bool,
+    /// Set if the value is written as a document.
+    document: Option<Box<(Reader, DocumentWriter)>>,
 }
 
 impl JsonValue {
     /// A value with a size limit in bytes.
     pub(crate) fn new(kind: Kind, dialect: Dialect, size_bytes_max: usize) -> Self {
         let (written, open) = Default::default();
-        let mut value =
-            Self { written, dialect, size_bytes_max, open, is_first: true, moved_bytes: 0, has_gaps: false };
+        let mut value = Self {
+            written,
+            dialect,
+            size_bytes_max,
+            open,
+            is_first: true,
+            moved_bytes: 0,
+            has_gaps: false,
+            document: None,
+        };
         value.begin(kind);
         value
+    }
+
+    /// A map, or a set inside a map, in the form of a document.
+    pub(crate) fn document(kind: Kind, size_bytes_max: usize) -> Self {
+        let mut value = Self::new(kind, Dialect::Web, size_bytes_max);
+        let mut writer = DocumentWriter::default();
+        value.written.clear();
+        writer.write(if kind.is_map() { Event::Object } else { Event::Set }, &mut value.written);
+        Self { document: Some(Box::new((Reader::default(), writer))), ..value }
+    }
+
+    /// The value of a whole object in `/v1`.
+    pub(crate) fn of_object(data_type: DataType, as_document: bool, size_bytes_max: usize) -> Self {
+        match data_type {
+            DataType::Map if as_document => Self::document(Kind::Root(data_type), size_bytes_max),
+            _ => Self::new(Kind::Root(data_type), Dialect::Web, size_bytes_max),
+        }
+    }
+
+    /// Whether a field with this name would continue the last value of a document.
+    pub(crate) fn is_at(&self, name: &[u8]) -> bool {
+        self.document.as_ref().is_some_and(|document| document.0.is_at(name))
     }
 
     fn begin(&mut self, kind: Kind) {
@@ -106,8 +141,11 @@ impl JsonValue {
         self.moved_bytes + self.written.len()
     }
 
-    /// Moves the text that it has so far to the end of another one.
+    /// Moves the text that it has so far to the end of another one, unless the text may still change.
     pub(crate) fn move_to(&mut self, out: &mut Vec<u8>) {
+        if self.document.as_mut().is_some_and(|document| !document.1.release()) {
+            return;
+        }
         self.moved_bytes += self.written.len();
         if self.written.len() > out.len().max(COPIED_BYTES_MAX) {
             *out = enclosed(out, std::mem::take(&mut self.written), b"");
@@ -125,6 +163,11 @@ impl JsonValue {
 
     /// The JSON text. The whole value must have been read.
     pub(crate) fn finish(mut self) -> Vec<u8> {
+        if let Some((reader, writer)) = self.document.as_deref_mut() {
+            reader.flush(&mut |event| writer.write(event, &mut self.written));
+            writer.write(Event::End, &mut self.written);
+            return self.written;
+        }
         if self.size_bytes() == 0 {
             // A counter or HyperLogLog without any value counts as 0.
             self.written.push(b'0');
@@ -136,6 +179,15 @@ impl JsonValue {
 
 impl ValueSink for JsonValue {
     fn take(&mut self, part: Part<'_>) -> Result<(), Full> {
+        if self.document.is_some() {
+            // A register is held back, so its size is checked when it arrives.
+            let held_bytes = if let Part::Register(Some(text)) = part { text_bytes(text) } else { 0 };
+            self.check_size(held_bytes)?;
+        }
+        if let Some((reader, writer)) = self.document.as_deref_mut() {
+            reader.take(part, &mut |event| writer.write(event, &mut self.written));
+            return self.check_size(0);
+        }
         match part {
             Part::Counter(sum) => self.push_integer(sum, sum.unsigned_abs()),
             Part::Hll(estimate) => self.push_integer(estimate, estimate),
@@ -150,6 +202,10 @@ impl ValueSink for JsonValue {
     }
 
     fn take_field_start(&mut self, name: &[u8], kind: FieldKind) -> Result<(), Full> {
+        if let Some((reader, writer)) = self.document.as_deref_mut() {
+            reader.take_field_start(name, kind, &mut |event| writer.write(event, &mut self.written));
+            return self.check_size(0);
+        }
         self.separate();
         let text = field::text(name, kind, self.dialect);
         match self.dialect {
@@ -162,8 +218,16 @@ impl ValueSink for JsonValue {
     }
 
     fn take_member(&mut self, member: &[u8]) -> Result<(), Full> {
+        if let Some((_, writer)) = self.document.as_deref_mut() {
+            writer.write(Event::Member(member), &mut self.written);
+            return self.check_size(0);
+        }
         self.separate();
         self.push_bytes(member)
+    }
+
+    fn take_tag(&mut self, tag: Tag) {
+        self.document.iter_mut().for_each(|document| document.0.take_tag(tag));
     }
 
     fn room_bytes(&self) -> Option<usize> {
@@ -172,7 +236,10 @@ impl ValueSink for JsonValue {
 
     fn restart(&mut self, size_bytes_max: usize) {
         if let Some(kind) = self.open.first() {
-            *self = Self::new(*kind, self.dialect, size_bytes_max);
+            *self = match self.document {
+                Some(_) => Self::document(*kind, size_bytes_max),
+                None => Self::new(*kind, self.dialect, size_bytes_max),
+            };
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use super::error::shown;
 use super::generated as pb;
 use crate::domain::atomix::PartitionSet;
-use crate::domain::cell::{Cell, Element, Payload};
+use crate::domain::cell::{Cell, Element, FieldKind, Payload};
 use crate::domain::dot::Time;
 use crate::domain::key::LEDGER_TYPE;
 
@@ -53,7 +53,9 @@ impl Summary {
             _ if self.is_in_ledger => {}
             (Payload::Content(content), _) if content.deleted => self.tombstones += 1,
             (Payload::Content(_), _) => self.values += 1,
-            (_, Element::Member(_)) => self.members += 1,
+            (_, Element::Member(_)) if cell.key.path.fields().last().is_none_or(|it| it.kind == FieldKind::Set) => {
+                self.members += 1
+            }
             _ => {}
         }
     }

@@ -6,10 +6,12 @@ use std::fmt;
 use bytes::Bytes;
 use thiserror::Error;
 
-use super::DataType;
-use super::decimal::Decimal;
+use super::document::Test;
 use super::value::Kind;
+use super::{DataType, ELEMENT_BYTES};
 use crate::domain::cell::{CellKey, CounterShare, Element, FieldKind, Path, Payload};
+use crate::domain::decimal::Decimal;
+use crate::domain::dot::Time;
 use crate::domain::key::quoted;
 use crate::domain::part::DEPTH_MAX;
 use crate::domain::selection::{LiveCells, Selection};
@@ -41,6 +43,8 @@ pub(crate) enum Predicate {
     Contains(Bytes),
     Lacks(Bytes),
     Exists(bool),
+    /// The path has the names of a document, and the kind of its last field does not matter.
+    Document(Test),
 }
 
 /// Why a list of conditions cannot be evaluated.
@@ -89,6 +93,10 @@ impl Conditions {
     /// Adds the cells that [`check`](Self::check) needs.
     pub(crate) fn plan(&self, selections: &mut Vec<Selection>) {
         for condition in &self.0 {
+            if let Predicate::Document(test) = &condition.predicate {
+                test.plan(&condition.path, selections);
+                continue;
+            }
             selections.push(Selection::Key(condition.key()));
             selections.extend(condition.added_counter().map(Selection::Key));
             if matches!(&condition.predicate, Predicate::RegisterEquals(value) if value.is_empty()) {
@@ -98,8 +106,8 @@ impl Conditions {
     }
 
     /// Fails with the first condition that does not hold.
-    pub(crate) fn check(&self, seen: &LiveCells) -> Result<(), FailedCondition> {
-        self.0.iter().position(|it| !it.holds(seen)).and_then(|index| self.failed(index)).map_or(Ok(()), Err)
+    pub(crate) fn check(&self, seen: &LiveCells, now: impl Fn() -> Time) -> Result<(), FailedCondition> {
+        self.0.iter().position(|it| !it.holds(seen, &now)).and_then(|index| self.failed(index)).map_or(Ok(()), Err)
     }
 
     pub(crate) fn failed(&self, index: usize) -> Option<FailedCondition> {
@@ -139,7 +147,7 @@ impl Condition {
             | Predicate::SumAtMost(_) => (kind == Kind::Field(FieldKind::Register), "the field must be a register"),
             Predicate::FlagEquals(_) => (kind == Kind::Field(FieldKind::Flag), "the field must be a flag"),
             Predicate::Contains(_) | Predicate::Lacks(_) => (kind.is_set(), "`contains` and `lacks` require a set"),
-            Predicate::Exists(_) => return Ok(()),
+            Predicate::Exists(_) | Predicate::Document(_) => return Ok(()),
         };
         if fits { Ok(()) } else { Err(reason) }
     }
@@ -153,6 +161,9 @@ impl Condition {
             | Predicate::SumAtMost(bytes)
             | Predicate::Contains(bytes)
             | Predicate::Lacks(bytes) => bytes.len(),
+            Predicate::Document(test) => {
+                test.operands.iter().flatten().map(|it| ELEMENT_BYTES + it.content().len()).sum()
+            }
             _ => 0,
         };
         operand_bytes + self.path.fields().iter().map(|field| field.name.len()).sum::<usize>()
@@ -168,7 +179,7 @@ impl Condition {
             | Predicate::SumAtMost(_) => Element::Register,
             Predicate::FlagEquals(_) => Element::Flag,
             Predicate::Contains(member) | Predicate::Lacks(member) => Element::Member(member.clone()),
-            Predicate::Exists(_) => Element::Presence,
+            Predicate::Exists(_) | Predicate::Document(_) => Element::Presence,
         };
         CellKey { path: self.path.clone(), element }
     }
@@ -185,7 +196,7 @@ impl Condition {
         CellKey { path: self.path.clone(), element: Element::Presence }
     }
 
-    fn holds(&self, seen: &LiveCells) -> bool {
+    fn holds(&self, seen: &LiveCells, now: impl Fn() -> Time) -> bool {
         let cells = seen.at(&self.key());
         let (mut counter, mut register) = (CounterShare::default(), None);
         for cell in cells.iter().chain(self.added_counter().map_or(&[][..], |key| seen.at(&key))) {
@@ -197,11 +208,12 @@ impl Condition {
         }
         let compared = |bound: &[u8]| Some(Decimal::parse(register?.value.as_ref()?)?.compare(Decimal::parse(bound)?));
         let compared_sum = |bound: &[u8]| {
-            // The client libraries store a null value as this text.
+            // A document stores null as this text.
             let text = register.and_then(|register| register.value.as_deref()).filter(|text| text != b"null");
             Some(Decimal::parse(text.unwrap_or(b"0"))?.compare_sum(counter.value(), Decimal::parse(bound)?))
         };
         match &self.predicate {
+            Predicate::Document(test) => test.holds(&self.path, seen, now()),
             Predicate::SumAtLeast(bound) => compared_sum(bound).is_some_and(Ordering::is_ge),
             Predicate::SumAtMost(bound) => compared_sum(bound).is_some_and(Ordering::is_le),
             Predicate::RegisterAtLeast(bound) => compared(bound).is_some_and(Ordering::is_ge),
@@ -225,7 +237,9 @@ impl fmt::Display for Condition {
         for (depth, field) in (1..).zip(self.path.fields()) {
             let separator = if depth < self.path.fields().len() { '.' } else { ' ' };
             let kind = format!("{:?}", field.kind).to_lowercase();
-            write!(out, "{}_{kind}{separator}", quoted(&field.name))?;
+            let suffix =
+                if matches!(self.predicate, Predicate::Document(_)) { String::new() } else { format!("_{kind}") };
+            write!(out, "{}{suffix}{separator}", quoted(&field.name))?;
         }
         match &self.predicate {
             Predicate::CounterEquals(number) => write!(out, "equals {number}"),
@@ -240,6 +254,7 @@ impl fmt::Display for Condition {
             Predicate::Contains(member) => write!(out, "contains `{}`", quoted(member)),
             Predicate::Lacks(member) => write!(out, "lacks `{}`", quoted(member)),
             Predicate::Exists(exists) => write!(out, "exists {exists}"),
+            Predicate::Document(test) => test.fmt(out),
         }
     }
 }

@@ -6,7 +6,7 @@
 
 use thiserror::Error;
 
-use super::condition::Conditions;
+use super::condition::{Conditions, Predicate};
 use super::{FieldOperation, MapOperation, Operation};
 use crate::domain::cell::{CellKey, Element, FieldKind, FieldName, Path};
 use crate::domain::key::quoted;
@@ -50,7 +50,8 @@ pub(crate) fn fields(
     if let Some(Operation::Map(map)) = operation {
         collect(&Path::root(), map, repeatable, &mut found);
     }
-    for fields in conditions.all().iter().map(|condition| condition.path.fields()) {
+    let suffixed = conditions.all().iter().filter(|condition| !matches!(condition.predicate, Predicate::Document(_)));
+    for fields in suffixed.map(|condition| condition.path.fields()) {
         found.extend((0..fields.len()).find_map(|depth| dotted(&fields[..depth], &fields[depth], false)));
     }
     found

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use thiserror::Error;
 
+use super::document::{Change, Patch};
 use super::{FieldOperation, MapOperation, Operation, SetOperation};
 use crate::domain::cell::FieldName;
 
@@ -68,6 +69,7 @@ impl UpdateLimits {
             Operation::Set(operation) => check.set(operation)?,
             Operation::GSet(adds) | Operation::Hll(adds) => check.members(adds)?,
             Operation::Map(operation) => check.map(operation)?,
+            Operation::Document(patch) => check.patch(patch)?,
         }
         Ok((check.elements, check.names_bytes))
     }
@@ -97,17 +99,43 @@ impl Check {
             self.field(name)?;
         }
         for update in &operation.updates {
-            self.field(&update.name)?;
-            self.around_bytes += update.name.len();
-            self.depth += 1;
-            match &update.operation {
-                FieldOperation::Set(operation) => self.set(operation)?,
-                FieldOperation::Map(operation) => self.map(operation)?,
-                FieldOperation::Counter(_) | FieldOperation::Register(_) | FieldOperation::Flag(_) => {}
-            }
-            self.depth -= 1;
-            self.around_bytes -= update.name.len();
+            self.inside(&update.name, |check| match &update.operation {
+                FieldOperation::Set(operation) => check.set(operation),
+                FieldOperation::Map(operation) => check.map(operation),
+                _ => Ok(()),
+            })?;
         }
+        Ok(())
+    }
+
+    fn patch(&mut self, patch: &Patch) -> Result<(), LimitError> {
+        let change = |check: &mut Self, change: &Change| match change {
+            Change::AssignSet(members) => check.members(members),
+            Change::Object(inner) => check.patch(inner),
+            Change::Items(items) => {
+                check.members(items.added.as_deref().unwrap_or_default())?;
+                check.count(items.removed.len())
+            }
+            _ => Ok(()),
+        };
+        patch.changes.iter().try_for_each(|(name, of_name)| {
+            self.inside(name, |check| of_name.parts().iter().try_for_each(|part| change(check, part)))
+        })
+    }
+
+    /// Checks a field, and then its content.
+    #[inline(always)]
+    fn inside(
+        &mut self,
+        name: &Bytes,
+        content: impl FnOnce(&mut Self) -> Result<(), LimitError>,
+    ) -> Result<(), LimitError> {
+        self.field(name)?;
+        self.around_bytes += name.len();
+        self.depth += 1;
+        content(self)?;
+        self.depth -= 1;
+        self.around_bytes -= name.len();
         Ok(())
     }
 

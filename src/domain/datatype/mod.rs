@@ -4,11 +4,11 @@
 //! error, and [`value::fold`] turns cells into a value. `ARCHITECTURE.md#the-model` has the rules.
 
 pub(crate) mod condition;
-mod decimal;
+pub(crate) mod document;
 pub(crate) mod dotted;
 pub(crate) mod limits;
 pub(crate) mod overwrite;
-pub(super) mod paths;
+pub(crate) mod paths;
 mod puts;
 pub(crate) mod update;
 pub(crate) mod value;
@@ -17,6 +17,8 @@ use bytes::Bytes;
 
 use super::cell::{CellKey, Element, FieldKind, FieldName, Path};
 use super::selection::Selection;
+use super::tag::TypedValue;
+use document::Patch;
 pub use update::UpdateError;
 pub use value::{FieldValue, Value};
 
@@ -73,6 +75,8 @@ pub enum Operation {
     Hll(Vec<Bytes>),
     /// Changes a map.
     Map(MapOperation),
+    /// Changes a map that is read as a document. It must be [lowered](Patch::lower) before it is resolved.
+    Document(Patch),
 }
 
 /// A change of a set. The adds come first.
@@ -108,8 +112,12 @@ pub enum FieldOperation {
     Counter(i64),
     /// Changes a set.
     Set(SetOperation),
-    /// Assigns a value to a register. The client may send none.
+    /// Assigns a string to a register. The client may send none.
     Register(Option<Bytes>),
+    /// Assigns a value of any type to a register.
+    Typed(TypedValue),
+    /// The same for a value that was computed from the stored one. It loses against any concurrent assignment.
+    Edited(TypedValue),
     /// Enables or disables a flag.
     Flag(bool),
     /// Changes a map inside the map.
@@ -130,7 +138,7 @@ impl FieldUpdate {
         match self.operation {
             FieldOperation::Counter(_) => FieldKind::Counter,
             FieldOperation::Set(_) => FieldKind::Set,
-            FieldOperation::Register(_) => FieldKind::Register,
+            FieldOperation::Register(_) | FieldOperation::Typed(_) | FieldOperation::Edited(_) => FieldKind::Register,
             FieldOperation::Flag(_) => FieldKind::Flag,
             FieldOperation::Map(_) => FieldKind::Map,
         }
@@ -152,6 +160,15 @@ impl MapOperation {
 }
 
 impl FieldOperation {
+    /// The text that the operation assigns to a register.
+    pub(crate) fn assigned_text(&self) -> Option<&[u8]> {
+        match self {
+            Self::Register(text) => Some(text.as_deref().unwrap_or_default()),
+            Self::Typed(value) | Self::Edited(value) => Some(&value.text),
+            _ => None,
+        }
+    }
+
     fn only_removes(&self) -> bool {
         match self {
             Self::Set(set) => set.only_removes(),
@@ -164,6 +181,7 @@ impl FieldOperation {
 impl Operation {
     pub(crate) fn only_removes(&self) -> bool {
         match self {
+            Self::Document(patch) => patch.only_removes(),
             Self::Set(set) => set.only_removes(),
             Self::Map(map) => map.only_removes(),
             _ => false,
@@ -172,7 +190,9 @@ impl Operation {
 
     /// The members, fields and flags that the operation removes or disables. Only these need a context.
     pub(crate) fn removed(&self) -> impl Iterator<Item = CellKey> + use<> {
-        self.plan(false).into_iter().filter_map(|selection| match selection {
+        let plan =
+            if let Self::Document(patch) = self { Self::Map(patch.removals()).plan(false) } else { self.plan(false) };
+        plan.into_iter().filter_map(|selection| match selection {
             Selection::Key(key) if matches!(key.element, Element::Member(_) | Element::Presence | Element::Flag) => {
                 Some(key)
             }
@@ -187,7 +207,7 @@ impl Operation {
             Self::Set(_) => DataType::Set,
             Self::GSet(_) => DataType::GSet,
             Self::Hll(_) => DataType::Hll,
-            Self::Map(_) => DataType::Map,
+            Self::Map(_) | Self::Document(_) => DataType::Map,
         }
     }
 
@@ -198,6 +218,7 @@ impl Operation {
             Self::Set(operation) => operation.size_bytes(),
             Self::GSet(members) | Self::Hll(members) => members_bytes(members),
             Self::Map(operation) => operation.size_bytes(),
+            Self::Document(patch) => patch.size_bytes(),
         }
     }
 
@@ -212,6 +233,7 @@ impl Operation {
             Self::GSet(_) => {}
             Self::Hll(_) => plan.see(root, Element::Hll),
             Self::Map(operation) => plan.map(&root, operation),
+            Self::Document(patch) => patch.plan(&root, with_context, &mut plan.selections),
         }
         if plan.selections.len() > 1 {
             plan.selections.sort();
@@ -243,6 +265,7 @@ impl MapOperation {
                 FieldOperation::Counter(_) | FieldOperation::Flag(_) => 0,
                 FieldOperation::Set(operation) => operation.size_bytes(),
                 FieldOperation::Register(value) => value.as_ref().map_or(0, Bytes::len),
+                FieldOperation::Typed(value) | FieldOperation::Edited(value) => value.text.len(),
                 FieldOperation::Map(operation) => operation.size_bytes(),
             };
             ELEMENT_BYTES + update.name.len() + inside
@@ -282,7 +305,9 @@ impl Plan {
                 FieldOperation::Counter(_) => self.see(path(), Element::Counter),
                 FieldOperation::Set(operation) if operation.removes.is_empty() => {}
                 FieldOperation::Set(operation) => self.set(&path(), operation),
-                FieldOperation::Register(_) => self.see(path(), Element::Register),
+                FieldOperation::Register(_) | FieldOperation::Typed(_) | FieldOperation::Edited(_) => {
+                    self.see(path(), Element::Register)
+                }
                 FieldOperation::Flag(false) if !self.with_context => self.see(path(), Element::Flag),
                 FieldOperation::Flag(_) => {}
                 FieldOperation::Map(operation) => self.map(&path(), operation),

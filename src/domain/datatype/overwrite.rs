@@ -13,6 +13,7 @@ use crate::domain::delta::Delta;
 use crate::domain::floor::{Floor, FloorTarget};
 use crate::domain::object;
 use crate::domain::selection::LiveCells;
+use crate::domain::tag::Tag;
 
 /// Whether the object is unchanged since the read that returned `context`. Another object's context is empty, so it
 /// allows a client to create a copy, but not to overwrite anything.
@@ -77,6 +78,14 @@ fn difference(stored: Vec<(FieldName, FieldValue)>, replacement: &MapOperation) 
                 Some(difference(old, new)).filter(|inner| *inner != MapOperation::default()).map(FieldOperation::Map)
             }
             (Some(FieldValue::Register(old)), FieldOperation::Register(new)) if old == *new => None,
+            // The suffixed form does not show types, so an unchanged text keeps its type.
+            (Some(FieldValue::Typed(old)), FieldOperation::Register(Some(new))) if old.text == new => None,
+            (Some(FieldValue::Typed(old)), FieldOperation::Typed(new)) if old.text == new.text => None,
+            (Some(FieldValue::Register(Some(old))), FieldOperation::Typed(new))
+                if old == new.text && Tag::of_string(&old).is_none() =>
+            {
+                None
+            }
             (Some(FieldValue::Flag(old)), FieldOperation::Flag(new)) if old == *new => None,
             (_, operation) => Some(operation.clone()),
         };

@@ -15,7 +15,7 @@ thread_local! {
 }
 
 /// Returns the same path as [`Path::child`].
-pub(super) fn child(parent: &Path, name: &Bytes, kind: FieldKind) -> Path {
+pub(crate) fn child(parent: &Path, name: &Bytes, kind: FieldKind) -> Path {
     if !parent.fields().is_empty() || name.len() > NAME_BYTES_MAX {
         return parent.child(FieldName { name: name.clone(), kind });
     }

@@ -14,6 +14,7 @@ use crate::domain::dot::{Dot, Time};
 use crate::domain::floor::{Floor, FloorTarget, Floors};
 use crate::domain::hll::Sketch;
 use crate::domain::selection::LiveCells;
+use crate::domain::tag::Tag;
 
 /// Why an update was refused. Nothing of it is applied.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -62,7 +63,8 @@ pub(crate) fn resolve(
     let expected = if let Operation::Map(map) = operation.borrow() { 2 * map.updates.len() } else { 1 };
     let puts = Puts::new(request.dot, expected);
     let floors = Floors::default();
-    let mut update = Update { request, ignores_absent, seen: seen.borrow(), puts, floors, replaced: Vec::new() };
+    let mut update =
+        Update { request, ignores_absent, seen: seen.borrow(), puts, floors, replaced: Vec::new(), has_tags: false };
     let root = Path::root();
     match operation.borrow() {
         Operation::Counter(amount) => update.increment(root, *amount)?,
@@ -70,6 +72,7 @@ pub(crate) fn resolve(
         Operation::GSet(adds) => update.add(&root, adds),
         Operation::Hll(elements) => update.add_to_estimate(elements),
         Operation::Map(operation) => update.map(&root, operation)?,
+        Operation::Document(_) => unreachable!("the engine lowers a patch before it resolves the update"),
     }
     update.erase_replaced();
     update.replace_tombstones();
@@ -87,6 +90,7 @@ struct Update<'a> {
     floors: Floors,
     /// The register cells of other actors that assignments have read and replaced.
     replaced: Vec<(CellKey, Dot)>,
+    has_tags: bool,
 }
 
 impl Update<'_> {
@@ -105,7 +109,11 @@ impl Update<'_> {
             match &update.operation {
                 FieldOperation::Counter(amount) => self.increment(path, *amount)?,
                 FieldOperation::Set(operation) => self.set(&path, operation)?,
-                FieldOperation::Register(value) => self.assign(path, value),
+                FieldOperation::Register(value) => {
+                    self.assign(path, value.as_ref(), value.as_deref().and_then(Tag::of_string), false)
+                }
+                FieldOperation::Typed(value) => self.assign(path, Some(&value.text), value.tag, false),
+                FieldOperation::Edited(value) => self.assign(path, Some(&value.text), value.tag, true),
                 FieldOperation::Flag(true) => self.mark(path, Element::Flag),
                 FieldOperation::Flag(false) => self.disable(&path),
                 FieldOperation::Map(operation) => self.map(&path, operation)?,
@@ -174,7 +182,7 @@ impl Update<'_> {
 
     /// Assigns a value to a register. If a stored value has a later time, because clocks differ, it wins and is written
     /// again under the new dot (`ARCHITECTURE.md#the-model`).
-    fn assign(&mut self, path: Path, value: &Option<Bytes>) {
+    fn assign(&mut self, path: Path, value: Option<&Bytes>, tag: Option<Tag>, is_edit: bool) {
         let key = CellKey { path, element: Element::Register };
         let mut winner = None;
         for cell in self.seen.at(&key).iter().filter(|cell| !self.floors.cover(&cell.key, cell.dot)) {
@@ -185,12 +193,31 @@ impl Update<'_> {
                 self.replaced.push((key.clone(), cell.dot));
             }
         }
-        let assigned = self.request.assigned;
+        let assigned = match winner {
+            _ if !is_edit => self.request.assigned,
+            winner => Time(winner.map_or(0, |winner| winner.assigned.0).saturating_add(1)),
+        };
         let register = match winner {
             Some(winner) if winner.assigned >= assigned => winner.clone(),
-            _ => RegisterValue { assigned, value: value.clone() },
+            _ => RegisterValue { assigned, value: value.cloned() },
         };
+        if tag.is_some() || self.has_tags {
+            self.tag(&key, tag.filter(|_| register.value.as_ref() == value));
+        }
         self.puts.insert(key, Payload::Register(register));
+    }
+
+    /// Gives a register its tag, instead of the tag of an earlier assignment in the same request.
+    #[cold]
+    fn tag(&mut self, register: &CellKey, tag: Option<Tag>) {
+        let key = |tag: Tag| CellKey { path: register.path.clone(), element: tag.element() };
+        if self.puts.get(register).is_some() {
+            Tag::ALL.into_iter().for_each(|earlier| _ = self.puts.remove(&key(earlier)));
+        }
+        if let Some(tag) = tag {
+            self.has_tags = true;
+            self.puts.insert(key(tag), Payload::Mark);
+        }
     }
 
     /// Removes the replaced register values, so that they leave the store and its backups. This comes last, because a

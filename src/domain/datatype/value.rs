@@ -5,8 +5,10 @@ use bytes::Bytes;
 
 use super::{DataType, UpdateError};
 use crate::domain::cell::{Cell, CounterShare, Element, FieldKind, FieldName, Path, Payload, RegisterValue};
+use crate::domain::dot::Dot;
 use crate::domain::hll::Sketch;
 use crate::domain::selection::LiveCells;
+use crate::domain::tag::{Tag, TypedValue};
 
 /// A part of a value. Members and fields come in order: by bytes, and then by kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +59,9 @@ pub trait ValueSink {
         self.take(Part::FieldStart(&FieldName { name: Bytes::copy_from_slice(name), kind }))
     }
 
+    /// Takes the tag of the [register](Part::Register) that follows, if it has one.
+    fn take_tag(&mut self, _tag: Tag) {}
+
     /// How many more bytes it can take. `None` if it has no limit, or has taken a part that it cannot represent.
     fn room_bytes(&self) -> Option<usize> {
         None
@@ -100,6 +105,9 @@ pub struct Folder<'a, S: ?Sized> {
     depth: usize,
     /// The value of the innermost field, or of the root, as far as it is known.
     shown: Shown,
+    /// The dot of the winning value, and its tag, if the innermost field is a register.
+    winner_dot: Option<Dot>,
+    tag: Option<Tag>,
     /// The last field that has cells and no presence. Such a field does not exist, so its cells are skipped.
     absent: Option<Vec<FieldName>>,
     /// The size of the cells that nobody has [asked for](Self::new_bytes) yet.
@@ -163,6 +171,8 @@ impl<'a, S: ValueSink + ?Sized> Folder<'a, S> {
             last_member,
             depth,
             shown,
+            winner_dot: None,
+            tag: None,
             absent: None,
             new_bytes: 0,
             has_overflowed: false,
@@ -192,9 +202,15 @@ impl<'a, S: ValueSink + ?Sized> Folder<'a, S> {
     /// When the sink has no room for more.
     pub fn push(&mut self, cell: &Cell) -> Result<(), Full> {
         match &cell.key.element {
-            Element::Member(member) => self.push_member(&cell.key.path, member),
-            element => self.push_element(&cell.key.path, element, &cell.payload),
+            Element::Member(member) if !self.is_in_register() => self.push_member(&cell.key.path, member),
+            element => self.push_element(&cell.key.path, element, cell.dot, &cell.payload),
         }
+    }
+
+    /// Whether the next member cell would be a tag. The presence of a field comes before its members.
+    #[inline(always)]
+    pub(crate) fn is_in_register(&self) -> bool {
+        matches!(self.shown, Shown::Register(_))
     }
 
     /// Takes the next cell, which is a member of a set.
@@ -242,10 +258,16 @@ impl<'a, S: ValueSink + ?Sized> Folder<'a, S> {
         self.sink.take(Part::FieldEnd)
     }
 
-    /// Takes the next cell, which is no member.
-    pub(crate) fn push_element(&mut self, path: &Path, element: &Element, payload: &Payload) -> Result<(), Full> {
+    /// Takes the next cell, which is no member of a set.
+    pub(crate) fn push_element(
+        &mut self,
+        path: &Path,
+        element: &Element,
+        dot: Dot,
+        payload: &Payload,
+    ) -> Result<(), Full> {
         if self.enter(path, matches!(element, Element::Presence))? {
-            self.show(element, payload);
+            self.show(element, dot, payload);
         }
         Ok(())
     }
@@ -297,15 +319,18 @@ impl<'a, S: ValueSink + ?Sized> Folder<'a, S> {
         if self.has_overflowed { Err(UpdateError::CounterOverflow) } else { Ok(()) }
     }
 
-    /// Adds a cell other than a member to the innermost field.
-    pub(crate) fn show(&mut self, element: &Element, payload: &Payload) {
+    /// Adds a cell other than a member of a set to the innermost field.
+    pub(crate) fn show(&mut self, element: &Element, dot: Dot, payload: &Payload) {
         match (&mut self.shown, element, payload) {
             (Shown::Counter(sum), _, Payload::Counter(share)) => *sum = sum.and(*share),
             (Shown::Register(winner), _, Payload::Register(value))
                 if winner.as_ref().is_none_or(|winner| winner < value) =>
             {
                 self.new_bytes += value.value.as_ref().map_or(0, Bytes::len);
-                *winner = Some(value.clone());
+                (*winner, self.winner_dot) = (Some(value.clone()), Some(dot));
+            }
+            (Shown::Register(Some(_)), Element::Member(member), _) if self.winner_dot == Some(dot) => {
+                self.tag = Tag::of_member(member);
             }
             (Shown::Flag(enabled), Element::Flag, _) => *enabled = true,
             (Shown::Hll(union), _, Payload::Hll(registers)) => {
@@ -333,6 +358,9 @@ impl<'a, S: ValueSink + ?Sized> Folder<'a, S> {
             Shown::Register(winner) => {
                 let never_assigned = Some(Bytes::new());
                 let value = winner.as_ref().map_or(&never_assigned, |winner| &winner.value);
+                if let Some(tag) = self.tag.take() {
+                    self.sink.take_tag(tag);
+                }
                 self.sink.take(Part::Register(value.as_ref()))
             }
             Shown::Flag(enabled) => self.sink.take(Part::Flag(*enabled)),
@@ -366,6 +394,8 @@ pub enum FieldValue {
     Set(Vec<Bytes>),
     /// The value of a register. It is empty if there was no assignment, and `None` if the last assignment had no value.
     Register(Option<Bytes>),
+    /// The value of a register that a document may read as something other than a string.
+    Typed(TypedValue),
     /// Whether a flag is enabled.
     Flag(bool),
     /// The fields of an inner map.
@@ -390,7 +420,14 @@ impl FieldValue {
         match self {
             Self::Counter(sum) => sink.take(Part::Counter(*sum)),
             Self::Set(members) => members.iter().try_for_each(|member| sink.take(Part::Member(member))),
-            Self::Register(value) => sink.take(Part::Register(value.as_ref())),
+            Self::Register(value) => {
+                value.as_deref().and_then(Tag::of_string).into_iter().for_each(|tag| sink.take_tag(tag));
+                sink.take(Part::Register(value.as_ref()))
+            }
+            Self::Typed(TypedValue { text, tag }) => {
+                tag.iter().for_each(|tag| sink.take_tag(*tag));
+                sink.take(Part::Register(Some(text)))
+            }
             Self::Flag(enabled) => sink.take(Part::Flag(*enabled)),
             Self::Map(fields) => write_fields(fields, sink),
         }
@@ -419,6 +456,7 @@ pub(crate) fn fold(data_type: DataType, cells: &LiveCells) -> Value {
 pub struct ValueBuilder {
     data_type: DataType,
     scalar: Option<FieldValue>,
+    tag: Option<Tag>,
     members: Vec<Bytes>,
     fields: Vec<(FieldName, FieldValue)>,
     /// The fields that have begun. Each comes with the earlier fields of the map around it.
@@ -430,7 +468,7 @@ impl ValueBuilder {
     /// A builder for the value of a data type.
     pub fn new(data_type: DataType) -> Self {
         let (members, fields, open) = (Vec::new(), Vec::new(), Vec::new());
-        Self { data_type, scalar: None, members, fields, open, estimate: 0 }
+        Self { data_type, scalar: None, tag: None, members, fields, open, estimate: 0 }
     }
 
     /// The value. All parts must have been taken.
@@ -449,10 +487,21 @@ impl ValueBuilder {
 }
 
 impl ValueSink for ValueBuilder {
+    fn take_tag(&mut self, tag: Tag) {
+        self.tag = Some(tag);
+    }
+
     fn take(&mut self, part: Part<'_>) -> Result<(), Full> {
         match part {
             Part::Counter(sum) => self.scalar = Some(FieldValue::Counter(sum)),
-            Part::Register(value) => self.scalar = Some(FieldValue::Register(value.cloned())),
+            Part::Register(value) => {
+                self.scalar = Some(match (value, self.tag.take()) {
+                    (Some(text), tag) if tag != Tag::of_string(text) => {
+                        FieldValue::Typed(TypedValue { text: text.clone(), tag })
+                    }
+                    _ => FieldValue::Register(value.cloned()),
+                });
+            }
             Part::Flag(enabled) => self.scalar = Some(FieldValue::Flag(enabled)),
             Part::Hll(estimate) => self.estimate = estimate,
             Part::Member(member) => self.members.push(member.clone()),

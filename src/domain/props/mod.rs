@@ -32,7 +32,7 @@ pub(crate) const EXPIRE_AT_FIELD: &str = "expire_at_field";
 pub(crate) const CHANGES_RETENTION_MS: &str = "changes_retention_ms";
 /// A property of Riak 3.4. It has no effect, since there is no anti-entropy.
 pub(crate) const AAE_TREE_EXCLUDE: &str = "aae_tree_exclude";
-pub(super) const REGISTER_SUFFIX: &[u8] = b"_register";
+pub(crate) const REGISTER_SUFFIX: &[u8] = b"_register";
 
 /// Riak's own hooks that Ombak can skip, because they only feed Riak's search. Each is a module and a function.
 const HOOKS_WITHOUT_EFFECT: [(&[u8], &[u8]); 1] = [(b"riak_search_kv_hook", b"precommit")];

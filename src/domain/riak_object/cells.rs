@@ -7,6 +7,7 @@ use super::state::{Field, State, dots};
 use crate::domain::cell::{Cell, CellKey, CounterShare, Element, FieldKind, Path, Payload, RegisterValue};
 use crate::domain::datatype::value::{Full, Part, ValueSink};
 use crate::domain::dot::{ActorId, Dot, Time};
+use crate::domain::tag::Tag;
 
 /// The dot of cells for which Riak has none. It gets its time when the object is stored.
 pub(super) const OWN: Dot = Dot { actor: ActorId(0), time: Time(1) };
@@ -28,6 +29,13 @@ impl Cells {
 
     pub(super) fn put(&mut self, element: Element, dot: Dot, payload: Payload) {
         self.cells.push(Cell { key: CellKey { path: self.path.clone(), element }, dot, payload });
+    }
+
+    /// Riak's registers are strings.
+    fn put_register(&mut self, dot: Dot, register: RegisterValue) {
+        let tag = register.value.as_deref().and_then(Tag::of_string);
+        self.put(Element::Register, dot, Payload::Register(register));
+        tag.into_iter().for_each(|tag| self.put(tag.element(), dot, Payload::Mark));
     }
 
     /// Adds a set or a map. Its pending removals are left out: they wait for writes that a read of all replicas lacks.
@@ -78,7 +86,7 @@ impl Cells {
                 registers.insert(dot.actor, (dot, earlier.into_iter().fold(register.clone(), Ord::max)));
             }
         }
-        registers.into_values().for_each(|(dot, value)| self.put(Element::Register, dot, Payload::Register(value)));
+        registers.into_values().for_each(|(dot, value)| self.put_register(dot, value));
         // Each field around it gets a presence for each of its actors.
         let (settled, before) = (field.settled(kind, steps)?, self.cells.len());
         self.add(settled, steps)?;
@@ -95,8 +103,7 @@ impl ValueSink for Cells {
             Part::Counter(sum) => self.put(Element::Counter, OWN, Payload::Counter(CounterShare::default().plus(sum))),
             Part::Member(member) => self.put(Element::Member(member.clone()), OWN, Payload::Mark),
             Part::Register(value) => {
-                let register = RegisterValue { assigned: OWN.time, value: value.cloned() };
-                self.put(Element::Register, OWN, Payload::Register(register));
+                self.put_register(OWN, RegisterValue { assigned: OWN.time, value: value.cloned() });
             }
             Part::Flag(true) => self.put(Element::Flag, OWN, Payload::Mark),
             Part::Flag(false) => {}

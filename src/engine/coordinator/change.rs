@@ -5,8 +5,9 @@ use futures_util::future::BoxFuture;
 
 use crate::domain::context::{CausalContext, ObjectIdentity};
 use crate::domain::datatype::condition::Conditions;
+use crate::domain::datatype::overwrite;
 use crate::domain::delta::Delta;
-use crate::domain::dot::Dot;
+use crate::domain::dot::{Dot, Time};
 use crate::domain::expiry::Expiry;
 use crate::domain::key::ObjectName;
 use crate::domain::object::{self, PutCondition};
@@ -212,12 +213,23 @@ impl<'a> Write<'a> {
             if self.kind == Kind::Delete && version.is_none() {
                 return Ok(Some(Unmet::Missing(view.tombstone_context(self.name))));
             }
+            if self.guarantees.needs_current_context
+                && self.context.as_ref().is_some_and(|it| !overwrite::is_unchanged(it, seen))
+            {
+                return Ok(Some(Unmet::Changed));
+            }
             if let Some(context) = &self.if_context {
                 let condition = PutCondition { if_none_match: false, if_not_modified: true };
                 condition.check(&self.engine.inner.context(self.name, context)?, seen, self.props)?;
             }
         }
         Ok(self.is_stale(seen).then_some(Unmet::Stale))
+    }
+
+    /// The first of these conditions that does not hold.
+    pub(in crate::engine) fn unmet_among(&self, conditions: &Conditions, seen: &LiveCells) -> Option<Unmet> {
+        let now = || Time(self.engine.inner.clock.wall().as_micros() as u64);
+        conditions.check(seen, now).err().map(Unmet::Condition)
     }
 
     pub(super) fn is_stale(&self, seen: &LiveCells) -> bool {

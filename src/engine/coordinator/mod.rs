@@ -30,7 +30,7 @@ use crate::domain::refusal::{FinalRefusal, Reason};
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::used_keys::KeyedWrite;
 use crate::store::{Demand, OtherDatacenters, Replication};
-use crate::support::receipt::{Receipt, StoreError};
+use crate::support::receipt::{ErrorClass, Receipt, StoreError};
 
 /// How a write has ended.
 #[must_use]
@@ -300,6 +300,11 @@ fn final_reason(refusal: Result<&Unmet, &EngineError>) -> Option<Reason> {
             Some(Reason::NotPresent)
         }
         Err(EngineError::UpdateLimit(_) | EngineError::Object(ObjectError::TooLarge(_))) => Some(Reason::OverLimit),
+        Err(error @ (EngineError::Document(_) | EngineError::InvalidDeadline(_))) => Some(match error.class() {
+            ErrorClass::WrongType => Reason::WrongType,
+            ErrorClass::OverLimit => Reason::OverLimit,
+            _ => Reason::Invalid,
+        }),
         Err(EngineError::Update(_) | EngineError::Object(_)) => Some(Reason::Conflict),
         Err(_) => None,
     }
@@ -312,6 +317,7 @@ fn refused_before(reason: Reason, conditions: &Conditions) -> Result<Unmet, Engi
         Reason::Invalid => RefusedFor::Invalid,
         Reason::NotPresent => RefusedFor::NotPresent,
         Reason::OverLimit => RefusedFor::OverLimit,
+        Reason::WrongType => RefusedFor::WrongType,
         _ => RefusedFor::Conflict,
     };
     reason.unmet(conditions).ok_or(EngineError::RefusedBefore { fault })

@@ -10,12 +10,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tokio::time::sleep;
 
 use self::state::{Stamp, State};
-use self::watched::{Mailbox, Told, WatchError};
+use self::watched::{Forms, Mailbox, Told, WatchError};
 use super::{Engine, EngineError};
 use crate::domain::key::ObjectName;
 use crate::domain::props::BucketProps;
@@ -45,7 +44,7 @@ impl WatchOptions {
 }
 
 /// Encodes a state, once for all watchers.
-pub(crate) type Encode = fn(&ObjectName, &State) -> Bytes;
+pub(crate) type Encode = fn(&ObjectName, &State) -> Forms;
 
 /// The watch of one client.
 pub(crate) struct Watch {
@@ -104,7 +103,7 @@ impl Drop for Feed {
 
 impl Feed {
     async fn run(self) {
-        let told = watch::Sender::new(Ok(Bytes::new()));
+        let told = watch::Sender::new(Ok(Forms::default()));
         let mut stamp = None;
         let mut props_changes = self.engine.inner.buckets.changes();
         let mut last_props = None;
@@ -143,7 +142,7 @@ impl Feed {
         stamp: &mut Option<Stamp>,
         told: &watch::Sender<Told>,
         must_read: bool,
-    ) -> Result<Option<Bytes>, EngineError> {
+    ) -> Result<Option<Forms>, EngineError> {
         let is_written = self.mailbox.take_written();
         let mut receipt = Receipt::default();
         let last = stamp.take();
@@ -232,15 +231,17 @@ mod tests {
             engine.replace(engine.check_replacement(object).unwrap(), &mut Receipt::default()).await.unwrap();
             set_age_max(age_max_s).await;
 
-            let encode: Encode =
-                |_, state| Bytes::from(if matches!(state, State::Absent) { "absent" } else { "there" });
+            let encode: Encode = |_, state| Forms {
+                suffixed: if matches!(state, State::Absent) { "absent" } else { "there" }.into(),
+                ..Forms::default()
+            };
             let options = WatchOptions::new(Duration::from_secs(3600), 1);
             let mut watch = engine.watch(&name, &options, encode).await.unwrap();
-            if watch.next().await.unwrap() == "absent" {
+            if watch.next().await.unwrap().suffixed == "absent" {
                 expired += 1;
                 set_age_max(0).await;
                 let told = tokio::time::timeout(Duration::from_secs(60), watch.next()).await;
-                assert_eq!(told.expect("no event").unwrap(), "there", "{age_max_s}");
+                assert_eq!(told.expect("no event").unwrap().suffixed, "there", "{age_max_s}");
             }
         }
         assert!((1..7).contains(&expired), "the ages must reach from before the look until after it: {expired}");

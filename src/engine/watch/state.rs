@@ -9,6 +9,7 @@ use crate::domain::datatype::{DataType, Value};
 use crate::domain::dot::Dot;
 use crate::domain::key::ObjectName;
 use crate::domain::object_size::content_bytes;
+use crate::domain::tag::Tag;
 use crate::engine::{Engine, EngineError, ExpiringView};
 use crate::store::Seen;
 use crate::support::receipt::{Receipt, StoreError};
@@ -106,6 +107,10 @@ struct SmallValue {
 }
 
 impl ValueSink for SmallValue {
+    fn take_tag(&mut self, tag: Tag) {
+        self.builder.take_tag(tag);
+    }
+
     fn take(&mut self, part: Part<'_>) -> Result<(), Full> {
         self.bytes_left = self.bytes_left.checked_sub(PART_BYTES + part.size_bytes()).ok_or(Full)?;
         self.builder.take(part)

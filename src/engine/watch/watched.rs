@@ -23,8 +23,14 @@ pub(crate) enum WatchError {
     Ended,
 }
 
-/// The encoded state of an object.
-pub(in crate::engine) type Told = Result<Bytes, WatchError>;
+/// The encoded state of an object, in both forms of a map.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Forms {
+    pub(crate) suffixed: Bytes,
+    pub(crate) document: Bytes,
+}
+
+pub(in crate::engine) type Told = Result<Forms, WatchError>;
 
 /// A new watcher. It gets a state that is read after it came.
 type Join = oneshot::Sender<watch::Receiver<Told>>;

@@ -27,7 +27,9 @@ pub(super) fn count(
         counts.queries.push((query.clone(), matches.count_matching(parser.parse(local_params::strip_hints(query))?)?));
     }
     for facet in &facets.fields {
-        let target = Target::named(matches.schema, &facet.name)?;
+        let target =
+            parser.names.only_document(&facet.name)?.map_or_else(|| Target::named(matches.schema, &facet.name), Ok)?;
+        counts.scalars.push(target.scalar);
         let mut values = count_values(matches, &target, facet)?;
         if facet.counts_missing {
             values.push((None, matches.count_missing(&target)?));

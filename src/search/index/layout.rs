@@ -10,13 +10,14 @@ use tantivy::{IndexSettings, TantivyDocument};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::domain::key::{BucketName, ObjectName};
-use crate::search::solr::document::{Document, TERM_BYTES_MAX};
+use crate::search::solr::document::Document;
+use crate::search::solr::map_fields::TERM_BYTES_MAX;
 use crate::search::solr::packed::{self, Fields, Items};
 use crate::search::solr::query::Target;
 
 /// The name of the tokenizer, and so a part of tantivy's schema. Raise its number when this layout or the terms of any
 /// value change: an index with another schema is built again.
-pub(super) const FORMAT: &str = "ombak-2";
+pub(super) const FORMAT: &str = "ombak-3";
 
 /// The name of the object, by which documents are removed and ties are broken.
 pub(super) const NAME: Field = Field::from_field_id(0);

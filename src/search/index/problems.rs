@@ -13,15 +13,14 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::error::IndexError;
 use super::files::{Index, Segment, View};
 use super::layout::{self, BUCKET, VALUES};
-use super::markers::live_docs;
-use crate::domain::key::{BucketName, ObjectName};
+use super::markers::{docs_with, is_in, live_docs};
+use crate::domain::key::{BucketName, ObjectName, prefix_end};
 use crate::search::solr::document::Document;
 use crate::search::solr::problem::{ObjectProblem, ProblemCounts, ProblemKind, ProblemPage};
 
 // A marker has two extra terms in the field `BUCKET`: the name of its kind, and its cursor after this prefix. Neither
 // can equal the term of a bucket, which has two zero-terminated parts.
 const CURSORS_START: &[u8] = &[0, 0, 0];
-const CURSORS_END: &[u8] = &[0, 0, 1];
 /// A cursor must fit in a URL, so it consists of this much of the name and a hash.
 const CURSOR_NAME_BYTES: usize = 256;
 
@@ -68,20 +67,45 @@ impl View {
         }
     }
 
+    pub(super) fn problem_counts_in(&self, bucket: Option<&BucketName>) -> Result<ProblemCounts, IndexError> {
+        let Some(bucket) = bucket else { return Ok(self.problem_counts()) };
+        let count = |kind: ProblemKind| {
+            self.segments.iter().try_fold(0, |count, Segment { reader, .. }| {
+                let mut is_in_bucket = is_in(reader, Some(bucket))?;
+                let markers =
+                    docs_with(reader, kind.name().as_bytes())?.into_iter().flat_map(|it| live_docs(reader, it));
+                Ok::<_, IndexError>(count + markers.filter(|doc| is_in_bucket(*doc)).count() as u64)
+            })
+        };
+        Ok(ProblemCounts { missing: count(ProblemKind::Missing)?, incomplete: count(ProblemKind::Incomplete)? })
+    }
+
     pub(super) fn marker_count(&self) -> u64 {
         let counts = self.problem_counts();
         counts.missing + counts.incomplete
     }
 
     /// The first `limit` markers after a cursor, keyed by their own cursors.
-    fn markers_after(&self, after: &[u8], limit: usize) -> Result<BTreeMap<Vec<u8>, DocAddress>, IndexError> {
+    fn markers_after(
+        &self,
+        bucket: Option<&BucketName>,
+        after: &[u8],
+        limit: usize,
+    ) -> Result<BTreeMap<Vec<u8>, DocAddress>, IndexError> {
         let mut first = BTreeMap::new();
+        let mut prefix = bucket.map_or_else(Vec::new, layout::bucket_term);
+        prefix.truncate(CURSOR_NAME_BYTES);
+        let start = [CURSORS_START, after.max(&prefix)].concat();
+        let end = prefix_end(&[CURSORS_START, &prefix].concat()).unwrap_or_default();
         for (ordinal, Segment { reader, .. }) in (0..).zip(&self.segments) {
             let index = reader.inverted_index(BUCKET)?;
-            let mut terms = index.terms().range().gt([CURSORS_START, after].concat()).lt(CURSORS_END).into_stream()?;
+            let mut terms = index.terms().range().gt(&start).lt(&end).into_stream()?;
             while let Some((term, info)) = terms.next() {
                 let postings = index.read_postings_from_terminfo(info, IndexRecordOption::Basic)?;
                 let Some(doc) = live_docs(reader, postings).next() else { continue };
+                if !is_in(reader, bucket)?(doc) {
+                    continue;
+                }
                 let address = DocAddress::new(ordinal, doc);
                 first.insert(term[CURSORS_START.len()..].to_vec(), address);
                 if first.len() > limit && first.pop_last().is_some_and(|(_, last)| last == address) {
@@ -99,11 +123,16 @@ impl Index {
     }
 
     /// Lists missing and incomplete objects. An empty cursor selects the first page.
-    pub(crate) fn problems(&self, mut after: Vec<u8>, limit: usize) -> Result<ProblemPage, IndexError> {
+    pub(crate) fn problems(
+        &self,
+        bucket: Option<&BucketName>,
+        mut after: Vec<u8>,
+        limit: usize,
+    ) -> Result<ProblemPage, IndexError> {
         let (view, limit) = (self.view(), limit.min(PAGE_OBJECTS_MAX));
-        let mut page = ProblemPage { counts: view.problem_counts(), problems: Vec::new(), next: None };
+        let mut page = ProblemPage { counts: view.problem_counts_in(bucket)?, problems: Vec::new(), next: None };
         let mut page_bytes = 0;
-        for (cursor, address) in view.markers_after(&after, limit + 1)? {
+        for (cursor, address) in view.markers_after(bucket, &after, limit + 1)? {
             if page.problems.len() == limit || page_bytes >= PAGE_BYTES {
                 page.next = (limit > 0).then_some(after);
                 break;

@@ -1,5 +1,6 @@
 //! Answers a request from the view of one commit.
 
+use std::cell::OnceCell;
 use std::sync::Arc;
 
 use tantivy::BitSet;
@@ -11,23 +12,31 @@ use super::groups::Grouper;
 use super::matches::Matches;
 use super::meter::{Limits, Meter};
 use super::ranking::{Best, Match, Ranking};
-use super::{facets, hits, layout};
+use super::{facets, hits, layout, review};
 use crate::domain::key::ObjectName;
 use crate::search::solr::answer::Hit;
 use crate::search::solr::grouping::Format;
-use crate::search::solr::query::Parser;
+use crate::search::solr::query::{Names, Parser, Target};
+use crate::search::solr::request::Dialect;
 use crate::search::solr::sort::{self, By};
 use crate::search::solr::{Answer, SolrRequest, cursor};
 
 impl Index {
     pub(crate) fn search(&self, request: &SolrRequest, limits: Limits) -> Result<Answer, IndexError> {
         let (view, meter, schema) = (&self.view(), &Meter::new(limits), self.schema());
-        let warnings = self.review(request, meter)?;
-        let mut parser = Parser::new(schema, request);
+        let failure = OnceCell::new();
+        let has_terms = |target: &Target, prefix: &str| {
+            let found = meter.check().and_then(|()| review::has_terms(view, target, prefix));
+            found.unwrap_or_else(|error| failure.set(error).is_ok())
+        };
+        let reads_documents = request.dialect == Dialect::Documents;
+        let names = Names { schema, has_terms: request.dialect.is_strict().then_some(&has_terms), reads_documents };
+        let warnings = review::review(view, names, request, meter)?;
+        let mut parser = Parser::new(names, request);
         let query = parser.filtered_query()?;
-        let sort = sort::parse(schema, &request.sort)?;
+        let sort = sort::parse(names, &request.sort)?;
         let grouping = request.grouping.as_ref();
-        let sort_within = grouping.map_or(Ok(Vec::new()), |grouping| sort::parse(schema, &grouping.sort))?;
+        let sort_within = grouping.map_or(Ok(Vec::new()), |grouping| sort::parse(names, &grouping.sort))?;
         let after = request.cursor.as_ref().map_or(Ok(Vec::new()), |mark| cursor::decode(mark, &sort))?;
         let has_scores = request.fields.has_score || sort.iter().chain(&sort_within).any(|key| key.by == By::Score);
         let query = Compiled::new(query, has_scores, request.received, view, meter)?;
@@ -66,8 +75,9 @@ impl Index {
         let facets = request.facets.as_ref().map(|facets| facets::count(matches, facets, &mut parser)).transpose()?;
         let of_field = |field: &String| facets::stats(matches, field).map(|figures| (field.clone(), figures));
         let stats = request.stats_fields.as_ref().map(|fields| fields.iter().map(of_field).collect()).transpose()?;
+        failure.into_inner().map_or(Ok(()), Err)?;
         let max_score = has_scores.then_some(max_score);
-        let (schema, problems) = (Arc::clone(schema), view.problem_counts());
+        let (schema, problems) = (Arc::clone(schema), view.problem_counts_in(request.bucket.as_ref())?);
         Ok(Answer {
             schema,
             found: found as u64,
@@ -86,7 +96,7 @@ impl Index {
     /// The names of all matches, in order. That of an object comes once for each matching sibling.
     pub(crate) fn keys(&self, request: &SolrRequest, limits: Limits) -> Result<Keys, IndexError> {
         let (view, meter) = (&self.view(), &Meter::new(limits));
-        let query = Parser::new(self.schema(), request).filtered_query()?;
+        let query = Parser::new(Names::of_schema(self.schema()), request).filtered_query()?;
         let query = Compiled::new(query, false, request.received, view, meter)?;
         let mut ranking = Ranking::default();
         for segment in &view.segments {

@@ -43,6 +43,8 @@ pub(crate) struct Hit {
 pub(crate) struct FacetCounts {
     pub(crate) queries: Vec<(String, u64)>,
     pub(crate) fields: Vec<(String, ValueCounts)>,
+    /// The type of each of `fields`.
+    pub(crate) scalars: Vec<Scalar>,
     pub(crate) dates: Vec<(String, RangeCounts)>,
     pub(crate) ranges: Vec<(String, RangeCounts)>,
 }
@@ -104,7 +106,7 @@ impl<'a> StoredField<'a> {
 pub(crate) fn write_json_value(out: &mut dyn Write, scalar: Scalar, value: &str, integer_max: u64) -> io::Result<()> {
     let is_string = match scalar {
         Scalar::Str | Scalar::Date => true,
-        Scalar::Bool | Scalar::Int => false,
+        Scalar::Bool | Scalar::Int | Scalar::Json => false,
         Scalar::Long => !value.parse().is_ok_and(|integer: i64| integer.unsigned_abs() <= integer_max),
         Scalar::Float | Scalar::Double => value.ends_with(char::is_alphabetic),
     };

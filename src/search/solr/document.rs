@@ -1,16 +1,16 @@
 //! Turns names and values into the terms and stored values of a document, by a schema.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use super::error::BadDocument;
+use super::map_fields::{PREFIX, TERM_BYTES_MAX};
 use super::packed;
 use super::problem::add_reason;
 use super::schema::{Field, Kind, Schema};
 use crate::domain::dot::Time;
 
-/// Lucene's limit.
-pub(crate) const TERM_BYTES_MAX: usize = 32_766;
 const NAME_BYTES_MAX: usize = 4096;
 const POSITION_MAX: usize = i32::MAX as usize;
 
@@ -159,6 +159,17 @@ impl Builder {
         self.add_value(name, field, value)
     }
 
+    /// Adds a term to a [hidden field](super::map_fields). Fails only at the memory limit.
+    pub(super) fn add_term(&mut self, name: &str, term: &str, is_sortable: bool) -> Result<(), BadDocument> {
+        static FIELDS: LazyLock<[Field; 2]> = LazyLock::new(|| [false, true].map(Field::hidden));
+        // The suffixed field has already been reported.
+        if name.len() > NAME_BYTES_MAX || term.len() > TERM_BYTES_MAX {
+            return Ok(());
+        }
+        let is_known = self.fields.get_mut(name).map(|values| values.is_sortable = false).is_some();
+        self.add_value(name, &FIELDS[usize::from(is_known || !is_sortable)], term)
+    }
+
     /// Adds the whole value, or nothing of it.
     fn add_value(&mut self, name: &str, field: &Field, value: &str) -> Result<(), BadDocument> {
         let rank = self.fields.len();
@@ -200,17 +211,23 @@ impl Builder {
         Err(rejection)
     }
 
-    /// The field `growing` counts as `extra_bytes` larger than it is. Returns `false` if all fields are small.
+    /// Hidden fields are dropped first. The field `growing` counts as `extra_bytes` larger than it is.
+    /// Returns `false` if all fields are small.
     fn drop_largest_field(&mut self, growing: &str, extra_bytes: usize) -> bool {
         let size = |name: &str, values: &Values| values.memory_bytes + if name == growing { extra_bytes } else { 0 };
         let bytes_min = self.memory.bytes_max / LARGE_FIELD_DIVISOR;
         let large = self.fields.iter_mut().filter(|(name, values)| size(name, values) > bytes_min);
-        let Some((name, values)) = large.max_by_key(|(name, values)| (size(name, values), values.rank)) else {
+        let Some((name, values)) =
+            large.max_by_key(|(name, values)| (name.starts_with(PREFIX), size(name, values), values.rank))
+        else {
             return false;
         };
         self.memory.bytes -= values.memory_bytes;
         *values = Values { is_dropped: true, ..Values::default() };
-        let reason = BadDocument::of_field(name, "the field is too large for the search memory limit");
+        let reason = BadDocument::of_field(
+            name.trim_start_matches(PREFIX),
+            "the field is too large for the search memory limit",
+        );
         self.record_omission(reason.0);
         true
     }

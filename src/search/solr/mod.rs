@@ -11,6 +11,7 @@ mod error;
 pub(crate) mod extract;
 pub(crate) mod grouping;
 pub(crate) mod local_params;
+pub(crate) mod map_fields;
 pub(crate) mod packed;
 mod parameters;
 pub(crate) mod problem;

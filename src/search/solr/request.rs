@@ -9,6 +9,7 @@ use super::local_params::strip_hints;
 use super::parameters::{Parameters, invalid};
 use super::ranges::RangeFacet;
 use crate::domain::dot::Time;
+use crate::domain::key::BucketName;
 
 const PARAMETERS_MAX: usize = 1024;
 const REQUEST_BYTES_MAX: usize = 256 * 1024;
@@ -24,11 +25,21 @@ pub(crate) enum Dialect {
     Lenient,
     /// With an error that shows the correct form.
     Strict,
+    /// The same, for a client that reads maps as documents.
+    Documents,
+}
+
+impl Dialect {
+    pub(crate) fn is_strict(self) -> bool {
+        matches!(self, Self::Strict | Self::Documents)
+    }
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct SolrRequest {
     pub(crate) dialect: Dialect,
+    /// Restricts the matches, the counts of problems and the suggested names to one bucket.
+    pub(crate) bucket: Option<BucketName>,
     /// Whether the query must wait until the index contains all acknowledged writes.
     pub(crate) is_consistent: bool,
     pub(super) query: String,
@@ -83,6 +94,7 @@ impl SolrRequest {
         let now = given.number("NOW")?.map_or(now, Duration::from_millis);
         let request = Self {
             dialect: Dialect::Solr,
+            bucket: None,
             is_consistent: given.flag("consistent")?,
             query: strip_hints(given.get("q").unwrap_or_default()).into(),
             filters: given

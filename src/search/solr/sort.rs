@@ -1,6 +1,7 @@
 //! The parameter `sort`.
 
 use super::error::{QueryError, excerpt};
+use super::query::Names;
 use super::schema::Schema;
 
 const KEYS_MAX: usize = 16;
@@ -25,7 +26,7 @@ pub(crate) enum Missing {
     Term(String),
 }
 
-pub(crate) fn parse(schema: &Schema, text: &str) -> Result<Vec<SortKey>, QueryError> {
+pub(crate) fn parse(names: Names<'_>, text: &str) -> Result<Vec<SortKey>, QueryError> {
     if text.trim().is_empty() {
         return Ok(vec![SortKey { by: By::Score, is_descending: true }]);
     }
@@ -49,9 +50,14 @@ pub(crate) fn parse(schema: &Schema, text: &str) -> Result<Vec<SortKey>, QueryEr
             return Err(QueryError::unsupported(format_args!("sorting by more than {KEYS_MAX} fields")));
         }
         let by = match name {
-            "score" => By::Score,
+            "score" if !(names.reads_documents && names.is_used(name)) => By::Score,
             "_docid_" => return Err(QueryError::unsupported("sorting by _docid_")),
-            _ => By::Field(name.into(), missing(schema, name, is_descending)?),
+            _ => match names.only_document(name)? {
+                Some(target) => {
+                    By::Field(target.name.to_string(), if is_descending { Missing::Lowest } else { Missing::Highest })
+                }
+                None => By::Field(name.into(), missing(names.schema, name, is_descending)?),
+            },
         };
         keys.push(SortKey { by, is_descending });
         offset += part.len() + 1;

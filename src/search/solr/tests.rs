@@ -47,8 +47,8 @@ fn indexed(schema: &Schema, value: &str) -> String {
 
 fn parsed(schema: &Schema, name: &str, value: &str) -> Result<Query, QueryError> {
     let request = SolrRequest::parse(&request::parameters([(name, value)])?, Duration::ZERO)?;
-    sort::parse(schema, &request.sort)?;
-    Parser::new(schema, &request).filtered_query()
+    sort::parse(super::query::Names::of_schema(schema), &request.sort)?;
+    Parser::new(super::query::Names::of_schema(schema), &request).filtered_query()
 }
 
 #[test]

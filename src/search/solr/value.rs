@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::date;
 use super::error::{QueryError, excerpt};
+use crate::domain::datatype::document::Leaf;
 
 const SIGN: u64 = 1 << 63;
 const TRUE_WORDS: [&str; 8] = ["true", "on", "yes", "enable", "enabled", "1", "t", "y"];
@@ -21,6 +22,8 @@ pub(crate) enum Scalar {
     Float,
     Double,
     Date,
+    /// Any value of a map's document.
+    Json,
 }
 
 impl Scalar {
@@ -29,7 +32,7 @@ impl Scalar {
         let of_integer = |integer: i64| integer.cast_unsigned() ^ SIGN;
         let of_float = |float: f64| if float.is_sign_negative() { !float.to_bits() } else { float.to_bits() ^ SIGN };
         let bits = match self {
-            Self::Str => return Some(text.into()),
+            Self::Str | Self::Json => return Some(text.into()),
             Self::Bool => return Some(if is_true_in_solr(text) { "T" } else { "F" }.into()),
             Self::Int => of_integer(text.parse::<i32>().ok()?.into()),
             Self::Long => of_integer(text.parse().ok()?),
@@ -46,7 +49,7 @@ impl Scalar {
     }
 
     pub(super) fn is_numeric(self) -> bool {
-        !matches!(self, Self::Str | Self::Bool)
+        !matches!(self, Self::Str | Self::Bool | Self::Json)
     }
 
     /// The value of a term, as answers show it.
@@ -59,6 +62,11 @@ impl Scalar {
             Self::Float => print_float(float() as f32).into(),
             Self::Double => print_float(float()).into(),
             Self::Date => date::print(integer()).into(),
+            Self::Json => {
+                let mut json = Vec::new();
+                Leaf::of_term(term).write(&mut json);
+                String::from_utf8_lossy(&json).into_owned().into()
+            }
         }
     }
 
@@ -88,7 +96,7 @@ impl Scalar {
     /// The name of the type in Solr's XML.
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Self::Str => "str",
+            Self::Str | Self::Json => "str",
             Self::Bool => "bool",
             Self::Int => "int",
             Self::Long => "long",

@@ -63,7 +63,9 @@ impl Reader {
 /// The register fields that have only presence cells.
 fn without_value(cells: &[Cell]) -> Vec<Path> {
     let is_of_register = |cell: &&Cell| cell.key.path.fields().last().is_some_and(|it| it.kind == FieldKind::Register);
-    let mut keys: Vec<_> = cells.iter().filter(is_of_register).map(|cell| &cell.key).collect();
+    let is_tag = |cell: &&Cell| matches!(cell.key.element, Element::Member(_));
+    let mut keys: Vec<_> =
+        cells.iter().filter(|cell| is_of_register(cell) && !is_tag(cell)).map(|cell| &cell.key).collect();
     keys.dyn_sort();
     let last_keys = keys.chunk_by(|a, b| a.path == b.path).filter_map(<[_]>::last);
     last_keys.filter(|key| key.element == Element::Presence).map(|key| key.path.clone()).collect()

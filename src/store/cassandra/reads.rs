@@ -18,7 +18,7 @@ use super::requests::{Effort, Merged, READ_TIME, Requests, Stream};
 use super::rows::{self, ObjectRow, StoredSibling};
 use super::sections::{CONTENT, HEADS, SIBLINGS};
 use super::write_order::Flights;
-use crate::domain::cell::{Cell, CellKey, Element, Path, Payload};
+use crate::domain::cell::{Cell, CellKey, Element, FieldKind, Path, Payload};
 use crate::domain::context::CausalContext;
 use crate::domain::dot::{ActorId, Dot};
 use crate::domain::expiry_rules::Rule;
@@ -102,6 +102,10 @@ impl<'a> SelectedContent<'a> {
             match selection {
                 Selection::Subtree(path) => paths.push(path),
                 Selection::Key(key) => places.push(rows::content_place(key)),
+                Selection::Name(path) => {
+                    let keys = FieldKind::ALL.into_iter().flat_map(|kind| Selection::keys_of_name(path, kind));
+                    places.extend(keys.map(|key| rows::content_place(&key)));
+                }
                 Selection::Siblings => {}
             }
         }
@@ -547,7 +551,7 @@ fn section(selection: &Selection) -> i64 {
         Selection::Siblings => SIBLINGS,
         Selection::Key(CellKey { element: Element::Sibling(_), .. }) => SIBLINGS,
         Selection::Key(key) if key.is_root_presence() => HEADS,
-        Selection::Key(_) | Selection::Subtree(_) => CONTENT,
+        Selection::Key(_) | Selection::Subtree(_) | Selection::Name(_) => CONTENT,
     }
 }
 

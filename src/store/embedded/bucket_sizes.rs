@@ -3,18 +3,21 @@
 //! Headers and index entries are sorted by bucket, so the tables' indexes give their size. The rows of a spread object
 //! are sorted by an id that only its header has. Their size is therefore extrapolated from a sample of each bucket's
 //! headers. A few huge objects among many small ones can be missed, and their space is then reported as other data.
+//! Rows that are still in memory count with their uncompressed size.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::objects::header::Header;
 use super::row_key::{self, CELLS, SIBLINGS};
+use super::tree::Tree;
 use super::tree::extents::Extents;
+use super::tree::memtable::Memtable;
 use super::tree::pieces;
-use super::tree::table_set::TableSet;
 use super::tree::view::Range;
 use crate::domain::cell::Path;
 use crate::domain::key::{BucketName, LEDGER_TYPE, prefix_end};
@@ -33,7 +36,11 @@ const BUCKET_OBJECTS_MAX: usize = 512;
 
 /// # Errors
 /// When a table cannot be read, or `is_stopping` returns true.
-pub(super) fn estimate(set: &TableSet, is_stopping: &dyn Fn() -> bool) -> Result<DiskUsage, StoreError> {
+pub(super) fn estimate(tree: &Tree, is_stopping: &dyn Fn() -> bool) -> Result<DiskUsage, StoreError> {
+    let (memtables, set) = tree.unflushed_and_stored();
+    let mut sizes = unflushed_sizes(&memtables);
+    drop(memtables);
+    let set = &*set;
     let mut extents = Extents::new(set);
     let (buckets, skips_buckets) = find_buckets(&mut extents)?;
     let blocks = (BLOCKS_MAX / buckets.len().max(1)).clamp(1, BUCKET_BLOCKS_MAX);
@@ -55,15 +62,44 @@ pub(super) fn estimate(set: &TableSet, is_stopping: &dyn Fn() -> bool) -> Result
     // A huge object in a sample can be extrapolated to more than the tables contain.
     let extrapolated_bytes: f64 = measured.iter().map(|(_, _, spread_bytes)| spread_bytes).sum();
     let scale = (all_spread_bytes as f64 / extrapolated_bytes.max(1.0)).min(1.0);
-    let sizes = measured.into_iter().map(|(name, sorted_bytes, spread_bytes)| BucketSize {
-        bucket: bucket_text(&name.bucket_type, &name.bucket),
-        bytes: sorted_bytes + (spread_bytes * scale) as u64,
-    });
-    let mut buckets: Vec<_> = sizes.filter(|size| size.bytes > 0).collect();
-    buckets.dyn_sort_by_key(|size| Reverse(size.bytes));
-    buckets.truncate(ROWS_MAX);
-    let other_bytes = set.size_bytes().saturating_sub(buckets.iter().map(|size| size.bytes).sum());
+    let mut stored = BTreeMap::new();
+    for (name, sorted_bytes, spread_bytes) in measured {
+        let bytes = sorted_bytes + (spread_bytes * scale) as u64;
+        *sizes.entry(name.clone()).or_default() += bytes;
+        stored.insert(name, bytes);
+    }
+    let mut sizes: Vec<_> =
+        sizes.into_iter().filter(|(name, bytes)| *bytes > 0 && name.bucket_type != LEDGER_TYPE).collect();
+    sizes.dyn_sort_by_key(|(_, bytes)| Reverse(*bytes));
+    sizes.truncate(ROWS_MAX);
+    let other_bytes = set.size_bytes().saturating_sub(sizes.iter().filter_map(|(name, _)| stored.get(name)).sum());
+    let size =
+        |(name, bytes): (BucketName, _)| BucketSize { bucket: bucket_text(&name.bucket_type, &name.bucket), bytes };
+    let buckets = sizes.into_iter().map(size).collect();
     Ok(DiskUsage { buckets, other_bytes, skips_buckets, ..DiskUsage::default() })
+}
+
+/// The bytes of each bucket's rows in memory.
+fn unflushed_sizes(memtables: &[Arc<Memtable>]) -> BTreeMap<BucketName, u64> {
+    let (mut sizes, mut spread, mut owners) = (BTreeMap::new(), HashMap::<_, u64>::new(), Vec::new());
+    let rows = memtables.iter().flat_map(|memtable| memtable.last_versions());
+    for (key, value) in rows.filter_map(|(key, value)| Some((key, value?))) {
+        let bytes = (key.len() + value.len()) as u64;
+        if let ([CELLS | SIBLINGS, ..], Some(table)) = (&key[..], key.first_chunk::<{ row_key::PREFIX_BYTES }>()) {
+            *spread.entry(table.to_vec()).or_default() += bytes;
+        } else if let Some(bucket) = row_key::parse_bucket(row_key::scan_prefix(&key)) {
+            if let Some(header) = Header::of_row(&value).ok().filter(Header::is_spread) {
+                let cells = header.data_type.map(|id| row_key::subtree(id, &Path::default()));
+                let tables = cells.into_iter().chain([row_key::sibling(header.id, 0).to_vec()]);
+                owners.extend(tables.map(|table| (table, bucket.clone())));
+            }
+            *sizes.entry(bucket).or_default() += bytes;
+        }
+    }
+    for (table, bucket) in owners {
+        *sizes.entry(bucket).or_default() += spread.remove(&table[..row_key::PREFIX_BYTES]).unwrap_or(0);
+    }
+    sizes
 }
 
 /// The buckets to examine, and whether there may be others.

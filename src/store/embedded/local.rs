@@ -85,7 +85,7 @@ impl LocalStore for EmbeddedStore {
 
     fn bucket_sizes(&self) -> StoreFuture<'static, DiskUsage> {
         let tree = self.tree().clone();
-        let estimate = move || bucket_sizes::estimate(&tree.stored(), &|| tree.tables().is_stopping());
+        let estimate = move || bucket_sizes::estimate(&tree, &|| tree.tables().is_stopping());
         Box::pin(async {
             spawn_blocking("an estimate of bucket sizes", estimate).await.map_err(|_| StoreError::Closed)?
         })

@@ -30,14 +30,17 @@ fn is_blind(operation: &Operation, with_context: bool) -> bool {
         (with_context || operation.removes.is_empty())
             && operation.adds.iter().all(|field| field.kind != FieldKind::Counter)
             && operation.updates.iter().all(|update| match &update.operation {
-                FieldOperation::Counter(_) | FieldOperation::Register(_) => false,
+                FieldOperation::Counter(_)
+                | FieldOperation::Register(_)
+                | FieldOperation::Typed(_)
+                | FieldOperation::Edited(_) => false,
                 FieldOperation::Set(set) => with_context || set.removes.is_empty(),
                 FieldOperation::Flag(enable) => with_context || *enable,
                 FieldOperation::Map(operation) => map(operation, with_context),
             })
     }
     match operation {
-        Operation::Counter(_) | Operation::Hll(_) => false,
+        Operation::Counter(_) | Operation::Hll(_) | Operation::Document(_) => false,
         Operation::Set(set) => with_context || set.removes.is_empty(),
         Operation::GSet(_) => true,
         Operation::Map(operation) => map(operation, with_context),

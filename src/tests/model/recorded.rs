@@ -68,6 +68,7 @@ fn map(fields: &[(FieldName, FieldValue)]) -> Json {
         FieldValue::Counter(n) => json!(n),
         FieldValue::Set(members) => texts(members),
         FieldValue::Register(value) => value.as_ref().map_or(Json::Null, text),
+        FieldValue::Typed(value) => text(&value.text),
         FieldValue::Flag(on) => json!(on),
         FieldValue::Map(fields) => map(fields),
     };

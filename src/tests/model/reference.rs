@@ -62,6 +62,7 @@ impl Reference {
         let root = Path::root();
         request.put(&root, Element::Presence, What::Mark);
         match &attempt.operation {
+            Operation::Document(_) => unreachable!("the model has only Riak's operations"),
             Operation::Counter(amount) => request.increment(&root, *amount)?,
             Operation::Set(operation) => request.set(&root, operation)?,
             Operation::GSet(adds) => {
@@ -188,6 +189,9 @@ impl Applied<'_> {
             let path = path.child(update.field());
             self.put(&path, Element::Presence, What::Mark);
             match &update.operation {
+                FieldOperation::Typed(_) | FieldOperation::Edited(_) => {
+                    unreachable!("the model has only Riak's operations")
+                }
                 FieldOperation::Counter(amount) => self.increment(&path, *amount)?,
                 FieldOperation::Set(operation) => self.set(&path, operation)?,
                 FieldOperation::Register(value) => {

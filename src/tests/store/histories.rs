@@ -291,6 +291,7 @@ impl World {
             Selection::Subtree(path) => FloorTarget::Subtree(path),
             Selection::Key(key) => FloorTarget::Element(key),
             Selection::Siblings => FloorTarget::Siblings,
+            Selection::Name(_) => unreachable!("no target is a name"),
         };
         Floor { target, context }
     }

@@ -106,7 +106,9 @@ fn expect_complete_log(site: &Site, primary: &Server, count: u64) -> Server {
     wait_until_shipped(primary);
     assert_eq!((site.histories().len(), site.times_of_bases().len()), (1, 1));
     let segments = files(&site.pieces.join(history_of(primary)).join("log"));
-    let names = segments.iter().filter_map(|path| path.file_name()?.to_str().filter(|name| !name.contains('.')));
+    // A large segment has several pieces, whose numbers follow a dot.
+    let is_first_piece = |name: &&str| !name.contains('.') || name.ends_with("-0000000000000000");
+    let names = segments.iter().filter_map(|path| path.file_name()?.to_str().filter(is_first_piece));
     let field = |name: &str, index| u64::from_str_radix(name.split('-').nth(index).unwrap(), 16).unwrap();
     let ranges: Vec<_> = names.map(|name| (field(name, 3), field(name, 0))).collect();
     assert!(ranges.is_sorted_by(|(_, last), (first, _)| last + 1 == *first), "{ranges:?}");

@@ -9,6 +9,7 @@ use super::{Site, status, wait_for_status};
 use crate::archives::*;
 use crate::dumps::{done, expect_refusal, members, succeeded};
 use crate::indexing::any_store::{indexing, reach};
+use crate::map_documents::any_store::{self as documents, EVERY_TYPE};
 use crate::requests::{put, set, update};
 use crate::support::{Env, Server, text, wait_until};
 use crate::v1::{Client, key};
@@ -658,4 +659,13 @@ fn a_counter_that_both_servers_have_imported_is_not_doubled() {
     fork.resolve();
     fork.expect_skip("has replaced this map");
     assert_eq!(value(&fork.winner, "k")["n_counter"], 100);
+}
+
+#[test]
+fn a_merge_keeps_the_types_of_a_document() {
+    let fork = Fork::after(&[], |server| documents::put(&mut Client::of(server), "k", r#"{"digits":1}"#));
+    documents::update(&mut Client::of(&fork.loser), "k", EVERY_TYPE);
+    fork.resolve();
+    succeeded(fork.merge(&[]));
+    assert_eq!(documents::read(&mut Client::of(&fork.winner), "k"), EVERY_TYPE);
 }

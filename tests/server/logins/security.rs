@@ -37,6 +37,9 @@ fn the_document_works_from_its_first_line_to_its_last() {
         expect_output(Path::new(SET_UP), &block, &shell.output().unwrap());
         count += 1;
     }
+    // Python 3.13 verifies certificates this strictly.
+    let verify = ["verify", "-x509_strict", "-CAfile", "ca.pem", "server.pem"];
+    assert!(unconfigured("openssl").args(verify).current_dir(dir.path()).status().unwrap().success());
     assert!(count > 6 && server.unwrap().printed(&["security", "status"]) == "Enabled\n");
 }
 

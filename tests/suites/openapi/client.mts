@@ -21,14 +21,25 @@ async function nestedMap() {
     await answers(204, client.POST(KEY, { params, body: { update: { n_counter: 2, vip_flag: true, home_map: { update: home } } } }));
     const { data } = await client.GET(KEY, { params });
     assert(data?.type === "map");
-    const map: Schemas["Map"] = data.value;
+    // With `document=true`, the value would be a document instead.
+    const map = data.value as Schemas["Map"];
     const home_map = { city_register: "Ubud", rent_register: "9.5", tags_set: ["1", "true", { base64: "/w==" }] };
     assert.deepEqual(map, { n_counter: 2, vip_flag: true, home_map });
     const part = await client.GET(`${KEY}/value`, { params: { ...params, query: { field: ["home_map", "tags_set"] } } });
     assert(part.data?.type === "set");
-    assert.equal(part.data.value.length, 3);
+    assert.deepEqual(part.data.value, home_map.tags_set);
     await answers(204, client.DELETE(KEY, { params, body: { context: data.context } }));
     assert.equal((await client.GET(KEY, { params })).error?.code, "not_found");
+}
+
+async function document() {
+    const params = { path: { type: "maps", bucket, key: "tea-box" }, query: { document: true } };
+    await answers(204, client.PUT(KEY, { params, body: { value: { stock: 10, tags: ["green"] } } }));
+    const require = [{ field: "stock", at_least: 3 }];
+    await answers(204, client.POST(KEY, { params, body: { require, update: { stock: { $increment: -3 } } } }));
+    const { data } = await client.GET(KEY, { params });
+    assert(data?.type === "map");
+    assert.deepEqual(data.value, { stock: 7, tags: ["green"] });
 }
 
 async function object() {
@@ -123,6 +134,6 @@ async function mistakesDoNotCompile() {
     assert.equal((await client.GET(KEY, { params })).data?.value, undefined);
 }
 
-const tests = [nestedMap, object, jsonDocuments, conditions, idempotencyKey, batches, indexQuery, changeFeed, mistakesDoNotCompile];
+const tests = [nestedMap, document, object, jsonDocuments, conditions, idempotencyKey, batches, indexQuery, changeFeed, mistakesDoNotCompile];
 for (const test of tests) await test();
 console.log(`openapi-typescript: ${tests.length} passed, 0 failed`);

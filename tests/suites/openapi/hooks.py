@@ -70,6 +70,10 @@ def is_expected(failure, case, response):
     if isinstance(failure, RejectedPositiveData) and name_of(case) == "changes":
         # Only the server can make a token.
         return status == 400 and case.query.get("since", "now") != "now" and "invalid token" in response.text
+    if isinstance(failure, RejectedPositiveData) and status == 400:
+        # These parameters depend on another one.
+        needs_suffix = "document=true" not in response.request.url and "does not end in _counter" in response.text
+        return needs_suffix or ("bucket" not in case.query and "`type` requires `bucket`" in response.text)
     if isinstance(failure, RejectedPositiveData):
         # Whether a condition holds depends on the object.
         body = case.body if isinstance(case.body, dict) else {}

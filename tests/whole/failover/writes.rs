@@ -96,6 +96,22 @@ const KINDS: &[Kind] = &[
         },
     },
     Kind {
+        writes_per_key: 200,
+        write: |place, key, index| {
+            let changes = json!({ "list": { "$append": [index] }, "halves": { "$increment": 0.5 } });
+            let body = json!({ "require": [{ "field": "list", "lacks": index }], "update": changes });
+            sales::write(place, "POST", &format!("{MAPS}/document-{key}?document=true"), &body).map(drop)
+        },
+        read: |client, key| {
+            let fields = fetched(client, "maps", &format!("document-{key}"))?.map_value;
+            let [list, halves] = ["list", "halves"].map(|name| field(&fields, name).register_value().to_vec());
+            let indexes: Vec<_> = serde_json::from_slice(&list).unwrap_or_default();
+            let halves: f64 = serde_json::from_slice(&halves).unwrap_or_default();
+            assert_eq!((halves * 2.0) as usize, indexes.len(), "document {key} has {indexes:?}");
+            Ok(indexes)
+        },
+    },
+    Kind {
         writes_per_key: 1,
         write: |place, key, _| {
             for value in [json!({ "n_counter": 1, "draft_flag": true }), json!({ "n_counter": 2 })] {

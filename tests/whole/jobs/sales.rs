@@ -28,7 +28,6 @@ pub fn write(place: &Place, method: &str, path: &str, body: &Json) -> Outcome<bo
 pub fn race(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     let path = &format!("/v1/types/maps/buckets/{OWN}sales/keys/{}", random.u64(..));
     let read = || Http::open(place)?.get(path)?.json();
-    // The client libraries keep an assigned number in a register, and add its counter.
     let is_assigned = random.bool();
     let stock =
         if is_assigned { json!({ "left_register": STOCK.to_string() }) } else { json!({ "left_counter": STOCK }) };
@@ -53,6 +52,27 @@ pub fn race(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     edited["value"] = json!({ "closed_flag": true });
     assert!(write(&places[1], "PUT", path, &edited)?);
     assert_eq!(read()?["value"], edited["value"]);
+    Ok(())
+}
+
+/// The same with a document. Each sale also changes a decimal number and a list, which depend on the stored values.
+pub fn race_on_document(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
+    let path = &format!("/v1/types/maps/buckets/{OWN}documents/keys/{}?document=true", random.u64(..));
+    assert!(write(place, "PUT", path, &json!({ "value": { "shop": { "left": STOCK, "zip": "80571" } } }))?);
+    let sale = json!({
+        "require": [{ "field": "shop.left", "at_least": 1 }],
+        "update": { "shop": { "left": { "$increment": -1 } }, "cash": { "$increment": 0.1 }, "sold": { "$append": [1] } },
+    });
+    let places = [place.clone(), round.hop(place)];
+    at_once(round, places.iter().cycle().take(BUYERS), |place| {
+        for _ in 0..=STOCK {
+            write(place, "POST", path, &sale)?;
+        }
+        Ok(())
+    })?;
+    let sold_out =
+        json!({ "shop": { "left": 0, "zip": "80571" }, "cash": STOCK as f64 / 10.0, "sold": vec![1; STOCK] });
+    assert_eq!(Http::open(place)?.get(path)?.json()?["value"], sold_out);
     Ok(())
 }
 

@@ -9,12 +9,13 @@ use super::parameters::LIMIT_MAX;
 use super::writes::Write;
 use crate::api::http::guarantees::unquoted;
 use crate::api::http::problem::{Code, Problem};
-use crate::api::json::raw::Raw;
+use crate::api::json::error::OperationError;
 use crate::api::json::shape::{Mismatch, raw_bytes};
 use crate::domain::idempotency::{Fingerprint, IdempotencyKey};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::{Guarantees, decode_aside};
 use crate::security::{Access, Permission};
+use crate::support::raw_json::Raw;
 
 /// Deeper JSON is hashed as text. This bounds the recursion, which scans the text once per level.
 const DIGEST_DEPTH_MAX: usize = 32;
@@ -48,7 +49,7 @@ pub(super) fn list<'a, T, const N: usize>(
         };
         let mut list = None;
         let mut values = [None; N];
-        for (found, value) in Raw::new(text(body)?)?.members().into_iter().flatten() {
+        for (found, value) in Raw::new(text(body)?).map_err(OperationError::from)?.members().into_iter().flatten() {
             match switches.iter().position(|switch| found.is(switch)) {
                 None if found.is(name) && list.is_none() => list = Some(value),
                 Some(at) if values[at].is_none() => values[at] = Some(value.text().parse().map_err(|_| wrong_shape())?),

@@ -6,6 +6,7 @@ use super::batch_items::{Item, Target, list};
 use super::batch_results::{ANSWER_BYTES_MAX, Returned, push_object, push_result};
 use super::call::{Call, Shared, require};
 use super::endpoints::READ;
+use super::parameters::Parameters;
 use super::transactions;
 use super::values::Values;
 use super::writes::refusal;
@@ -71,7 +72,10 @@ pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
         size_bytes: item.body.len(),
         has_own_key: item.has_idempotency_key(),
     };
-    let writes = (&Items { shared: &api.shared, access: &access, items: &items }, items.iter().map(entry).collect());
+    let writes = (
+        &Items { shared: &api.shared, parameters: &parameters, access: &access, items: &items },
+        items.iter().map(entry).collect(),
+    );
     let guarantees = Guarantees { returns_object: parameters.returns_body, ..guarantees.clone() };
     let mut batch = Batch::new(&api.shared.engine, &name.bucket, writes, guarantees, stops_on_failure);
 
@@ -111,6 +115,7 @@ pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
 
 struct Items<'a> {
     shared: &'a Shared,
+    parameters: &'a Parameters,
     access: &'a Access,
     items: &'a [Item<'a>],
 }
@@ -128,7 +133,7 @@ impl BatchWrites for Items<'_> {
         item.target.check_own_bucket()?;
         let (write, guarantees) = (item.write(self.shared, self.access, name)?, item.guarantees(of_batch)?);
         let turn = self.shared.engine.turn_to_decode(text_elements(body)).await?;
-        Ok((write.parse(self.shared, self.access, name, body, guarantees)?, turn))
+        Ok((write.parse((self.shared, self.parameters), self.access, name, body, guarantees)?, turn))
     }
 
     fn digest(&self, at: usize) -> u64 {

@@ -16,8 +16,8 @@ use crate::api::http::error::within_settings_limit;
 use crate::api::http::exchange::Exchange;
 use crate::api::http::problem::{Code, Problem};
 use crate::api::http::response::{self, JSON, Response};
+use crate::api::json::error::OperationError;
 use crate::api::json::operation::Parser;
-use crate::api::json::raw::Raw;
 use crate::api::riak::ServiceOptions;
 use crate::api::riak::search::INDEXES;
 use crate::domain::key::ObjectName;
@@ -25,6 +25,7 @@ use crate::engine::{Engine, Guarantees, WatchOptions};
 use crate::search::Search;
 use crate::security::{Access, Permission, Place};
 use crate::support::erlang::Term;
+use crate::support::raw_json::Raw;
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::report::Report;
 
@@ -86,7 +87,7 @@ impl Call<'_, '_> {
         }
         self.require_json()?;
         let parser = Parser { terms_max: SETTINGS_TERMS_MAX, ..Parser::CLIENT };
-        Raw::new(text(&body)?)?;
+        Raw::new(text(&body)?).map_err(OperationError::from)?;
         Ok(Some(parser.term(text(&body)?, false)?))
     }
 

@@ -6,6 +6,7 @@ mod batch_results;
 mod batches;
 mod call;
 mod changes;
+mod document_parts;
 mod endpoints;
 mod events;
 mod feed_turns;
@@ -164,6 +165,9 @@ impl V1 {
             Action::Put => objects::put(call).await,
             Action::Update => objects::update(call).await,
             Action::Delete => objects::delete(call).await,
+            Action::Value if call.parameters.as_document => Box::pin(document_parts::value(call)).await,
+            Action::Fields if call.parameters.as_document => Box::pin(document_parts::names(call)).await,
+            Action::Count if call.parameters.as_document => Box::pin(document_parts::count(call)).await,
             Action::Value => parts::value(call).await,
             Action::Fields => parts::fields(call).await,
             Action::Members => parts::members(call).await,

@@ -13,20 +13,20 @@ use super::writes::Write;
 use crate::api::http::bom::without_bom;
 use crate::api::http::problem::{Code, Problem};
 use crate::api::http::response::{self, Response};
-use crate::api::json::text::{enclosed, push_list};
+use crate::api::json::content;
+use crate::api::json::text::{enclosed, push_list, push_text};
 use crate::api::json::value::{JsonValue, base64};
-use crate::api::json::{Dialect, content};
 use crate::domain::context::ObjectIdentity;
 use crate::domain::datatype::DataType;
-use crate::domain::datatype::value::Kind;
 use crate::domain::key::ObjectName;
+use crate::domain::precondition::Version;
 use crate::engine::{ExpiringView, Guarantees, UpdatedObject, decode_aside};
 
 /// RFC 3339 cannot express later times, which only an extreme TTL can reach.
 const YEAR_10000: Duration = Duration::from_secs(253_402_300_800);
 
-/// The JSON of an object that exists. `value` is that of its data type. Without `documents`, it is one line.
-pub(super) fn object_json(name: &ObjectName, view: &ExpiringView, value: JsonValue, documents: bool) -> Vec<u8> {
+/// The JSON of an object that exists. `value` is that of its data type. Without `plain_json`, it is one line.
+pub(super) fn object_json(name: &ObjectName, view: &ExpiringView, value: JsonValue, plain_json: bool) -> Vec<u8> {
     let mut json = match view.typed {
         Some(typed) => {
             enclosed(["{\"type\":\"", typed.data_type.name(), "\",\"value\":"].concat().as_bytes(), value.finish(), b"")
@@ -38,7 +38,7 @@ pub(super) fn object_json(name: &ObjectName, view: &ExpiringView, value: JsonVal
     let mut siblings = siblings.filter(|sibling| view.typed.is_none() || !sibling.deleted).peekable();
     if siblings.peek().is_some() {
         json.extend(b",\"siblings\":");
-        push_list(&mut json, siblings, if documents { content::push_with_document } else { content::push });
+        push_list(&mut json, siblings, if plain_json { content::push_with_document } else { content::push });
     }
     push_expiry(&mut json, view.expires_at);
     let context = base64(&view.context.encode(ObjectIdentity::of(name)));
@@ -54,6 +54,13 @@ pub(super) fn large_object_json(data_type: Option<DataType>, expires_at: Option<
     json
 }
 
+pub(super) fn push_etag(json: &mut Vec<u8>, version: Option<Version>) {
+    if let Some(tag) = version.and_then(|version| version.tag) {
+        json.extend(b",\"etag\":");
+        push_text(json, &[b"\"", &tag[..], b"\""].concat());
+    }
+}
+
 fn push_expiry(json: &mut Vec<u8>, expires_at: Option<Duration>) {
     if let Some(time) = expires_at.filter(|time| *time < YEAR_10000) {
         json.extend(format!(r#","expires_at":"{}""#, humantime::format_rfc3339_millis(UNIX_EPOCH + time)).bytes());
@@ -67,7 +74,7 @@ pub(super) async fn get(call: Call<'_, '_>) -> Result<Response, Problem> {
 /// A sink for the value of the object, which takes this many times the limit on a response.
 fn sink(call: &Call<'_, '_>, times: usize) -> Result<JsonValue, Problem> {
     let size_bytes_max = call.api.shared.service.reply_size_bytes_max.saturating_mul(times);
-    Ok(JsonValue::new(Kind::Root(call.engine.content_data_type(call.name)?), Dialect::Web, size_bytes_max))
+    Ok(JsonValue::of_object(call.engine.content_data_type(call.name)?, call.parameters.as_document, size_bytes_max))
 }
 
 async fn read(call: Call<'_, '_>, updated: Option<UpdatedObject>) -> Result<Response, Problem> {
@@ -85,8 +92,10 @@ async fn read(call: Call<'_, '_>, updated: Option<UpdatedObject>) -> Result<Resp
         return Ok(response);
     }
     let plain_bytes = view.siblings.iter().map(|(_, sibling)| sibling.value.len()).sum();
-    let mut json = decode_aside(plain_bytes, || object_json(call.name, &view, value, call.parameters.documents));
-    json.push(b'\n');
+    let mut json = decode_aside(plain_bytes, || object_json(call.name, &view, value, call.parameters.plain_json));
+    json.pop();
+    push_etag(&mut json, call.parameters.etags.then(|| version.clone()));
+    json.extend(b"}\n");
     Ok(tagged(response::json(StatusCode::OK, json), &version))
 }
 
@@ -113,7 +122,14 @@ async fn write(write: Write, mut call: Call<'_, '_>) -> Result<Response, Problem
     let guarantees = Guarantees { returns_object: call.parameters.returns_body, ..call.guarantees.clone() };
     let mut result = guarantees.returns_object.then(|| sink(&call, 1)).transpose()?;
     let updated = write
-        .make(&call.api.shared, &call.access, call.name, &body, (guarantees, result.as_mut()), call.receipt)
+        .make(
+            (&call.api.shared, &call.parameters),
+            &call.access,
+            call.name,
+            &body,
+            (guarantees, result.as_mut()),
+            call.receipt,
+        )
         .await?;
     drop(body);
     if !call.parameters.returns_body {

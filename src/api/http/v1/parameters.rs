@@ -6,12 +6,11 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
 
-use super::schemas::schema;
 use crate::api::http::problem::{Code, Problem};
 use crate::api::http::request::Head;
-use crate::api::json::{Dialect, field};
-use crate::domain::cell::{FieldName, Path};
-use crate::domain::key::quoted;
+use crate::api::json::{Dialect, document, field};
+use crate::domain::cell::{FieldKind, FieldName, Path};
+use crate::domain::key::{BucketName, quoted};
 use crate::domain::part::DEPTH_MAX;
 
 const LIMIT_DEFAULT: usize = 100;
@@ -35,7 +34,9 @@ pub(super) enum Parameter {
     Values,
     ValueBytesMax,
     Etags,
-    Documents,
+    PlainJson,
+    Document,
+    KeepConcurrent,
     IgnoreAbsent,
     Final,
     Term,
@@ -53,6 +54,8 @@ pub(super) enum Parameter {
     FacetLimit,
     Consistent,
     Solr,
+    Type,
+    Bucket,
 }
 
 impl Parameter {
@@ -68,7 +71,9 @@ impl Parameter {
             Self::Values => "values",
             Self::ValueBytesMax => "value_bytes_max",
             Self::Etags => "etags",
-            Self::Documents => "json",
+            Self::PlainJson => "json",
+            Self::Document => "document",
+            Self::KeepConcurrent => "keep_concurrent",
             Self::IgnoreAbsent => "ignore_absent",
             Self::Final => "final",
             Self::Term => "term",
@@ -86,6 +91,8 @@ impl Parameter {
             Self::FacetLimit => "facet_limit",
             Self::Consistent => "consistent",
             Self::Solr => "solr",
+            Self::Type => "type",
+            Self::Bucket => "bucket",
         }
     }
 
@@ -95,13 +102,14 @@ impl Parameter {
                              previous response.";
         let text = json!({ "type": "string" });
         let switch = json!({ "type": "boolean", "default": false });
+        let name = json!({ "type": "string", "examples": ["likes_set"] });
         let texts = json!({ "type": "array", "items": text });
         let limit =
             |min: usize| json!({ "type": "integer", "minimum": min, "maximum": LIMIT_MAX, "default": LIMIT_DEFAULT });
         let (schema, description) = match self {
             Self::Prefix => (text, "Return only names that start with this prefix."),
             Self::After => (text, AFTER),
-            Self::AfterField => (schema("FieldName"), AFTER),
+            Self::AfterField => (name, AFTER),
             Self::Limit => (
                 limit(1),
                 "Maximum number of items per page. A page of large items may be shorter, even if it is not the last \
@@ -109,8 +117,8 @@ impl Parameter {
             ),
             Self::LimitOrZero => (limit(0), "Maximum number of items per page. With 0, only the counts are returned."),
             Self::Field => (
-                json!({ "type": "array", "items": schema("FieldName"), "maxItems": DEPTH_MAX }),
-                "The name of a map field. Repeat the parameter to select a field in a nested map.",
+                json!({ "type": "array", "items": name, "maxItems": DEPTH_MAX }),
+                "The name of a map field, with its suffix unless `document` is true. Repeat the parameter to select a field in a nested map.",
             ),
             Self::Context => (
                 text,
@@ -127,9 +135,15 @@ impl Parameter {
                  the value.",
             ),
             Self::Etags => (switch, "Include an `etag` with each returned object."),
-            Self::Documents => {
+            Self::PlainJson => {
                 (switch, "If a plain value contains JSON, return it in the `json` field instead of the `value` field.")
             }
+            Self::Document => (switch, "Read and write maps as JSON documents, whose names have no suffixes."),
+            Self::KeepConcurrent => (
+                switch,
+                "Refuse to store a plain value with an outdated context, unless the bucket keeps the newer value as a \
+                 sibling.",
+            ),
             Self::IgnoreAbsent => (
                 switch,
                 "Ignore attempts to remove a field or member that does not exist. By default, such a \
@@ -148,9 +162,7 @@ impl Parameter {
                 "The `next` token from the previous response, or `now`. If omitted, the feed starts by listing all \
                  existing keys.",
             ),
-            Self::Query => {
-                (text, "A query in Solr syntax, such as `age_counter:[18 TO *]`. If empty, all documents match.")
-            }
+            Self::Query => (text, "A query in Solr syntax, such as `age:[18 TO *]`. If empty, all documents match."),
             Self::Filter => (texts, "Additional queries that results must match. They do not affect the score."),
             Self::Facet => (texts, "Fields whose values are counted over all matches."),
             Self::FacetLimit => (limit(1), "Maximum number of values per facet. The most frequent are returned."),
@@ -160,10 +172,10 @@ impl Parameter {
                 "Run a query that has a probable mistake as Solr would, and return `warnings`. By default, such a \
                  query fails with 422.",
             ),
+            Self::Type => (text, "The type of `bucket`. The default is `default`."),
+            Self::Bucket => (text, "Consider only this bucket of the index."),
             Self::DefaultField => (text, "The field to search when a query term does not specify one."),
-            Self::Sort => {
-                (text, "The sort order, such as `age_counter desc,name_register asc`. The default is `score desc`.")
-            }
+            Self::Sort => (text, "The sort order, such as `age desc,name asc`. The default is `score desc`."),
             Self::StoredFields => (text, "A comma-separated list of stored fields to return. The default is `*`."),
             Self::Start => (
                 json!({ "type": "integer", "minimum": 0, "maximum": START_MAX, "default": 0 }),
@@ -196,7 +208,9 @@ pub(super) struct Parameters {
     pub(super) values: bool,
     pub(super) value_bytes_max: usize,
     pub(super) etags: bool,
-    pub(super) documents: bool,
+    pub(super) plain_json: bool,
+    pub(super) as_document: bool,
+    pub(super) keeps_concurrent: bool,
     pub(super) ignores_absent: bool,
     pub(super) is_final: bool,
     pub(super) term: Option<Bytes>,
@@ -207,6 +221,8 @@ pub(super) struct Parameters {
     pub(super) start: usize,
     pub(super) is_consistent: bool,
     pub(super) follows_solr: bool,
+    /// The bucket to which a search is restricted.
+    pub(super) bucket: Option<BucketName>,
     /// The parameters of a search, under Solr's names.
     pub(super) search: Vec<(&'static str, Bytes)>,
 }
@@ -215,7 +231,9 @@ impl Parameters {
     /// Unknown parameters are refused. A delete that overlooked one could remove more than its client meant.
     pub(super) fn read(head: &Head, known: &[Parameter]) -> Result<Self, Problem> {
         let mut read = Self { limit: LIMIT_DEFAULT, value_bytes_max: VALUE_BYTES_MAX, ..Self::default() };
-        let mut given = Vec::new();
+        let (mut given, mut bucket_type, mut bucket) = (Vec::new(), None, None);
+        // This parameter decides how names are read, wherever it stands.
+        let as_document = || head.parameters().iter().any(|(name, value)| name == "document" && value == "true");
         for (name, value) in head.parameters() {
             let refuse =
                 |reason: &str| Problem::new(Code::MALFORMED, format!("the parameter `{}` {reason}", quoted(name)));
@@ -236,6 +254,10 @@ impl Parameters {
                     .ok_or_else(|| refuse(&format!("must be between {min} and {max}")))
             };
             let field = || {
+                if as_document() {
+                    let name = document::name(value).map_err(|_| refuse("starts with a single $: write it as $$"))?;
+                    return Ok(FieldName { name, kind: FieldKind::Map });
+                }
                 field::parse(value, Dialect::Web)
                     .map_err(|error| refuse(&format!("is not a valid field name: {}", error.fault)))
             };
@@ -260,7 +282,9 @@ impl Parameters {
                 Parameter::Values => read.values = switch()?,
                 Parameter::ValueBytesMax => read.value_bytes_max = number(1, VALUE_BYTES_MAX)?,
                 Parameter::Etags => read.etags = switch()?,
-                Parameter::Documents => read.documents = switch()?,
+                Parameter::PlainJson => read.plain_json = switch()?,
+                Parameter::Document => read.as_document = switch()?,
+                Parameter::KeepConcurrent => read.keeps_concurrent = switch()?,
                 Parameter::IgnoreAbsent => read.ignores_absent = switch()?,
                 Parameter::Final => read.is_final = switch()?,
                 Parameter::Term => read.term = Some(value.clone()),
@@ -276,11 +300,16 @@ impl Parameters {
                 Parameter::FacetLimit => read.search.push(("facet.limit", number(1, LIMIT_MAX)?.to_string().into())),
                 Parameter::Consistent => read.is_consistent = switch()?,
                 Parameter::Solr => read.follows_solr = switch()?,
+                Parameter::Type => bucket_type = Some(value.clone()),
+                Parameter::Bucket => bucket = Some(value.clone()),
                 Parameter::Sort => read.search.push(("sort", value.clone())),
                 Parameter::StoredFields => read.search.push(("fl", value.clone())),
             }
         }
-        Ok(read)
+        if bucket_type.is_some() && bucket.is_none() {
+            return Err(Problem::new(Code::MALFORMED, "the parameter `type` requires `bucket`"));
+        }
+        Ok(Self { bucket: bucket.map(|bucket| BucketName::new(bucket_type, bucket)), ..read })
     }
 }
 

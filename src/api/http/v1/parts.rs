@@ -11,7 +11,7 @@ use crate::api::http::response::{self, Response};
 use crate::api::json::text::{enclosed, push_bytes, push_list, push_text};
 use crate::api::json::value::{JsonValue, base64, bytes};
 use crate::api::json::{Dialect, field};
-use crate::domain::cell::FieldName;
+use crate::domain::cell::{FieldKind, FieldName, Path};
 use crate::domain::context::ObjectIdentity;
 use crate::domain::datatype::FieldValue;
 use crate::domain::datatype::value::Kind;
@@ -71,7 +71,7 @@ fn push_field(json: &mut Vec<u8>, name: &FieldName, value: &FieldValue) {
 
 pub(super) async fn members(call: Call<'_, '_>) -> Result<Response, Problem> {
     let request = page_request(&call, call.parameters.after.clone());
-    let (page, mut context) = call.engine.part_members(call.name, call.parameters.path, request, call.receipt).await?;
+    let (page, mut context) = call.engine.part_members(call.name, set_path(&call), request, call.receipt).await?;
     let token = |count: usize| next(&page.members[..count], page.members.get(count).or(page.next.as_ref()));
     let (count, next) = page_end(call.exchange.head, page.members.len(), token)?;
     if let (Shown::Members(span), Some(omitted)) = (&mut context.shown, page.members.get(count)) {
@@ -84,7 +84,7 @@ pub(super) async fn members(call: Call<'_, '_>) -> Result<Response, Problem> {
 }
 
 pub(super) async fn member(call: Call<'_, '_>) -> Result<Response, Problem> {
-    let context = call.engine.part_member(call.name, call.parameters.path, call.member.clone(), call.receipt).await?;
+    let context = call.engine.part_member(call.name, set_path(&call), call.member.clone(), call.receipt).await?;
     let context = context.ok_or_else(|| Problem::new(Code::NO_SUCH_MEMBER, "the set has no such member"))?;
     Ok(with_context(format!("{{\"member\":{}", bytes(call.member)).into_bytes(), call.name, &context))
 }
@@ -93,7 +93,12 @@ pub(super) async fn count(call: Call<'_, '_>) -> Result<Response, Problem> {
     Ok(answer(&json!({ "count": call.engine.count(call.name, &call.parameters.path, call.receipt).await? })))
 }
 
-fn page_request<T>(call: &Call<'_, '_>, after: Option<T>) -> PageRequest<T> {
+fn set_path(call: &Call<'_, '_>) -> Path {
+    let path = &call.parameters.path;
+    if call.parameters.as_document { path.with_kind(FieldKind::Set) } else { path.clone() }
+}
+
+pub(super) fn page_request<T>(call: &Call<'_, '_>, after: Option<T>) -> PageRequest<T> {
     PageRequest {
         after,
         count_max: call.parameters.limit,
@@ -102,7 +107,7 @@ fn page_request<T>(call: &Call<'_, '_>, after: Option<T>) -> PageRequest<T> {
 }
 
 /// Ends a JSON object with the context.
-fn with_context(mut json: Vec<u8>, name: &ObjectName, context: &PartContext) -> Response {
+pub(super) fn with_context(mut json: Vec<u8>, name: &ObjectName, context: &PartContext) -> Response {
     json.extend(format!(",\"context\":\"{}\"}}\n", base64(&context.encode(ObjectIdentity::of(name)))).bytes());
     response::json(StatusCode::OK, json)
 }

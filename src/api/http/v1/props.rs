@@ -11,8 +11,11 @@ use crate::api::http::problem::{Code, Problem};
 use crate::api::http::response::{self, Response};
 use crate::api::json::shape::{self, Mismatch};
 use crate::api::riak::{known_change, property_json};
+use crate::domain::datatype::DataType;
 use crate::domain::key::quoted;
-use crate::domain::props::{BucketProps, CHANGES_RETENTION_MS, EXPIRE_AFTER_MS, PropsChange};
+use crate::domain::props::{
+    BucketProps, CHANGES_RETENTION_MS, EXPIRE_AFTER_MS, EXPIRE_AT_FIELD, PropsChange, REGISTER_SUFFIX,
+};
 use crate::engine::EngineError;
 use crate::support::erlang::Term;
 use crate::support::units::{DURATION_PROPERTIES, parse_setting_ms};
@@ -21,6 +24,12 @@ pub(super) fn props(call: &Call<'_, '_>) -> Result<Response, Problem> {
     let props = current(call)?;
     let shown: Json = props.properties().iter().map(|property| (property.name(), property_json(property))).collect();
     let mut json = json!({ "props": shown });
+    if let Some(name) = props.deadline_field().and_then(|name| name.strip_suffix(REGISTER_SUFFIX))
+        && names_documents(call, &props)
+        && !(name.contains(&b'.') || name.ends_with(REGISTER_SUFFIX))
+    {
+        json["props"][EXPIRE_AT_FIELD] = String::from_utf8_lossy(name).into();
+    }
     for (name, ms) in effective_durations(call, &props) {
         json[name] = json!(ms);
     }
@@ -31,7 +40,18 @@ pub(super) async fn set(mut call: Call<'_, '_>) -> Result<Response, Problem> {
     let body = call.settings().await?;
     let body = body.ok_or_else(|| Problem::new(Code::MALFORMED, r#"the request needs a body: {"props": {...}}"#))?;
     let props = current(&call)?;
-    let given = read_body(&call, &props, &body)?;
+    let mut given = read_body(&call, &props, &body)?;
+    for (name, value) in &mut given {
+        if let (EXPIRE_AT_FIELD, Term::Binary(field)) = (&name[..], value)
+            && names_documents(&call, &props)
+            && !(field.is_empty() || field.ends_with(REGISTER_SUFFIX))
+        {
+            if field.contains(&b'.') {
+                return Err(Problem::new(Code::INVALID, "expire_at_field must be a top-level name, without dots"));
+            }
+            *field = [field, REGISTER_SUFFIX].concat().into();
+        }
+    }
     let change = known_change(given, &props).map_err(EngineError::from)?;
     require_index(&call, &props, &change)?;
     call.engine.buckets().set_props(call.name.bucket.clone(), change).await?;
@@ -43,6 +63,11 @@ pub(super) async fn reset(mut call: Call<'_, '_>) -> Result<Response, Problem> {
     current(&call)?;
     call.engine.buckets().reset_props(&call.name.bucket).await?;
     Ok(response::empty(StatusCode::NO_CONTENT))
+}
+
+/// Whether the deadline field is named without its suffix.
+fn names_documents(call: &Call<'_, '_>, props: &BucketProps) -> bool {
+    call.parameters.as_document && props.data_type() == Some(DataType::Map)
 }
 
 fn current(call: &Call<'_, '_>) -> Result<Arc<BucketProps>, EngineError> {

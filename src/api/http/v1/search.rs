@@ -13,11 +13,10 @@ use super::values::Values;
 use crate::api::http::problem::Problem;
 use crate::api::http::response::{self, Response};
 use crate::api::json::text::push_bytes;
+use crate::api::json::{self, field};
 use crate::domain::key::ObjectName;
 use crate::search::solr::answer::{FacetCounts, separated, write_json_value};
-use crate::search::solr::query::Target;
 use crate::search::solr::request::Dialect;
-use crate::search::solr::value::Scalar;
 use crate::search::solr::{Answer, request};
 use crate::search::{Output, Search, SearchError};
 
@@ -47,9 +46,13 @@ pub(super) async fn search(mut call: Call<'_, '_>) -> Result<Response, Problem> 
     let (shared, parameters) = (&call.api.shared, solr_parameters(&call.parameters)?);
     let search = ready_search(shared, call.member, &call.parameters).await?;
     let bytes_max = shared.service.reply_size_bytes_max;
-    let dialect = if call.parameters.follows_solr { Dialect::Lenient } else { Dialect::Strict };
-    let (mut json, Page { total, mut hits }) =
-        search.query(call.member, &parameters, dialect, bytes_max, call.receipt, write_hits).await?;
+    let as_document = call.parameters.as_document;
+    let strict = if as_document { Dialect::Documents } else { Dialect::Strict };
+    let dialect = if call.parameters.follows_solr { Dialect::Lenient } else { strict };
+    let write_hits = move |answer: &Answer, out: &mut Output| write_hits(answer, as_document, out);
+    let (mut json, Page { total, mut hits }) = search
+        .query(call.member, &parameters, (dialect, call.parameters.bucket.clone()), bytes_max, call.receipt, write_hits)
+        .await?;
     if call.parameters.values {
         let (objects, count) = objects(&mut call, &hits, json.len()).await?;
         hits.truncate(count);
@@ -90,13 +93,12 @@ fn write_summary(answer: &Answer, out: &mut Output) -> io::Result<()> {
             answer.warnings.iter().map(|warning| json!({ "code": warning.code, "message": warning.message }));
         write!(out, r#","warnings":{}"#, warnings.collect::<Json>())?;
     }
-    answer.facets.as_ref().map_or(Ok(()), |facets| write_facets(answer, facets, out))
+    answer.facets.as_ref().map_or(Ok(()), |facets| write_facets(facets, out))
 }
 
-fn write_facets(answer: &Answer, facets: &FacetCounts, out: &mut Output) -> io::Result<()> {
+fn write_facets(facets: &FacetCounts, out: &mut Output) -> io::Result<()> {
     out.write_all(br#","facets":{"#)?;
-    separated(out, &facets.fields, |out, (name, counts)| {
-        let scalar = Target::named(&answer.schema, name).map_or(Scalar::Str, |target| target.scalar);
+    separated(out, facets.fields.iter().zip(&facets.scalars), |out, ((name, counts), &scalar)| {
         write!(out, "{}:[", json!(name))?;
         let counts = counts.iter().filter_map(|(value, count)| Some((value.as_ref()?, count)));
         separated(out, counts, |out, (value, count)| {
@@ -110,7 +112,7 @@ fn write_facets(answer: &Answer, facets: &FacetCounts, out: &mut Output) -> io::
 }
 
 /// Writes the beginning of the answer. The list of hits stays open.
-fn write_hits(answer: &Answer, out: &mut Output) -> io::Result<Page> {
+fn write_hits(answer: &Answer, as_document: bool, out: &mut Output) -> io::Result<Page> {
     write_summary(answer, out)?;
     out.write_all(br#","hits":["#)?;
     let mut hits = Vec::new();
@@ -126,6 +128,8 @@ fn write_hits(answer: &Answer, out: &mut Output) -> io::Result<Page> {
         out.write_all(&head)?;
         write!(out, r#","score":{},"fields":{{"#, hit.score.unwrap_or_default())?;
         let fields = answer.fields(hit).filter(|field| !["_yz_id", "_yz_rt", "_yz_rb", "_yz_rk"].contains(&field.name));
+        // The stored fields of a map have suffixes, and may hold only a part of a number.
+        let fields = fields.filter(|it| !as_document || field::parse(it.name.as_bytes(), json::Dialect::Web).is_err());
         separated(out, fields, |out, field| field.write_json(out, INTEGER_MAX))?;
         out.write_all(b"}}")?;
         hits.push((hit.name.clone(), out.bytes.len()));

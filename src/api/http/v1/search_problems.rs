@@ -16,7 +16,8 @@ pub(super) async fn list(call: Call<'_, '_>) -> Result<Response, Problem> {
         Problem::new(Code::INVALID, "the `after` parameter is invalid: pass the `next` value from an earlier response")
     })?;
     let search = ready_search(&call.api.shared, call.member, &call.parameters).await?;
-    let ProblemPage { counts, problems, next } = search.problems(call.member, after, call.parameters.limit).await?;
+    let ProblemPage { counts, problems, next } =
+        search.problems(call.member, call.parameters.bucket, after, call.parameters.limit).await?;
     let entry = |ObjectProblem { name, kind, reasons }: ObjectProblem| {
         let [bucket_type, bucket, key] =
             [name.bucket.bucket_type, name.bucket.bucket, name.key].map(|part| bytes(&part));

@@ -6,6 +6,7 @@ use super::call::{Call, answer};
 use super::endpoints::Action;
 use super::route::kind_of;
 use crate::api::http::response::Response;
+use crate::api::json::value::bytes;
 use crate::api::riak::search::may_see_index;
 use crate::search::Search;
 use crate::support::net::Protocol;
@@ -13,6 +14,8 @@ use crate::support::telemetry::health::Notice;
 use crate::support::telemetry::measure::{Measure, Value};
 use crate::support::telemetry::metrics;
 use crate::support::telemetry::requests::totals;
+
+const GRANTED_BUCKETS_MAX: usize = 100;
 
 pub(super) fn status(call: &Call<'_, '_>) -> Response {
     let checked = call.api.shared.report.health.check();
@@ -24,10 +27,12 @@ pub(super) fn status(call: &Call<'_, '_>) -> Response {
         .iter()
         .map(|(protocol, (all, errors))| json!({ "door": protocol, "count": all, "errors": errors }));
     let latency = totals.times.up_to_seconds().into_iter();
+    let granted = call.access.granted_buckets(GRANTED_BUCKETS_MAX);
     answer(&json!({
         "version": env!("CARGO_PKG_VERSION"),
         "node": String::from_utf8_lossy(&call.api.shared.service.node_name),
         "user": call.access.user(),
+        "granted_buckets": granted.iter().map(|[of_type, name]| json!({ "type": bytes(of_type), "bucket": bytes(name) })).collect::<Json>(),
         "ready": checked.iter().all(|check| check.problem.is_none()),
         "checks": checked.iter().map(|check| json!({ "name": check.name, "problem": check.problem })).collect::<Json>(),
         "notices": visible_notices(call),

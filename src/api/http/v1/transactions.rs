@@ -74,5 +74,5 @@ fn parse(
     }
     let write = item.write(&api.shared, access, name)?;
     let guarantees = Guarantees { returns_object: false, ..item.guarantees(guarantees)? };
-    write.parse(&api.shared, access, name, item.body.as_bytes(), guarantees)
+    write.parse((&api.shared, parameters), access, name, item.body.as_bytes(), guarantees)
 }

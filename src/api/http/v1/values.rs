@@ -5,14 +5,12 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::call::{Call, Shared};
-use super::objects::{large_object_json, object_json};
+use super::objects::{large_object_json, object_json, push_etag};
 use super::parameters::Parameters;
 use crate::api::http::problem::Problem;
-use crate::api::json::Dialect;
-use crate::api::json::text::{push_bytes, push_text};
+use crate::api::json::text::push_bytes;
 use crate::api::json::value::JsonValue;
 use crate::domain::datatype::DataType;
-use crate::domain::datatype::value::Kind;
 use crate::domain::key::ObjectName;
 use crate::domain::object_size::content_bytes;
 use crate::engine::{Engine, EngineError, ExpiringView, ReadView, UpdatedObject, decode_aside};
@@ -33,6 +31,7 @@ pub(super) struct Values {
     /// What was read of data types that were too large.
     dropped_bytes: usize,
     data_type: DataType,
+    as_document: bool,
     value_bytes_max: usize,
 }
 
@@ -44,12 +43,13 @@ impl Values {
             items: Vec::new(),
             dropped_bytes: 0,
             data_type: shared.engine.content_data_type(place)?,
+            as_document: asked.as_document,
             value_bytes_max: asked.value_bytes_max.min(shared.service.reply_size_bytes_max),
         })
     }
 
     fn sink(&self) -> JsonValue {
-        JsonValue::new(Kind::Root(self.data_type), Dialect::Web, self.value_bytes_max)
+        JsonValue::of_object(self.data_type, self.as_document, self.value_bytes_max)
     }
 
     /// Reads the result of one update.
@@ -220,13 +220,10 @@ impl Values {
                 json.extend(too_large(view.typed.map(|typed| typed.data_type), view.expires_at));
             }
             Ok(view) => {
-                if let Some(tag) = asked.etags.then(|| view.version(name).tag).flatten() {
-                    json.extend(b",\"etag\":");
-                    push_text(json, &[b"\"", &tag[..], b"\""].concat());
-                }
+                push_etag(json, asked.etags.then(|| view.version(name)));
                 json.push(b',');
                 json.extend_from_slice(
-                    &decode_aside(plain_bytes(&view), || object_json(name, &view, value, asked.documents))[1..],
+                    &decode_aside(plain_bytes(&view), || object_json(name, &view, value, asked.plain_json))[1..],
                 );
             }
             Err(EngineError::ValueTooLarge) => {

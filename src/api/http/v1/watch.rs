@@ -14,12 +14,10 @@ use super::objects::{large_object_json, object_json};
 use crate::api::http::body::Source;
 use crate::api::http::problem::Problem;
 use crate::api::http::response::Response;
-use crate::api::json::Dialect;
 use crate::api::json::value::JsonValue;
-use crate::domain::datatype::DataType;
-use crate::domain::datatype::value::Kind;
+use crate::domain::datatype::{DataType, Value};
 use crate::domain::key::ObjectName;
-use crate::engine::{State, Watch};
+use crate::engine::{Forms, State, Watch};
 
 /// After so many checks of its rights, an idle watcher gets a comment. So proxies keep the connection, and both sides notice when it breaks.
 const CHECKS_PER_COMMENT: usize = 5;
@@ -28,6 +26,7 @@ pub(super) async fn watch(call: Call<'_, '_>) -> Result<Response, Problem> {
     let mut watch = call.engine.watch(call.name, &call.api.shared.watches, encode).await?;
     let events = Events {
         first: Some(watch.next().await?),
+        as_document: call.parameters.as_document,
         watch,
         left: call.parameters.events.unwrap_or(usize::MAX),
         rights: Rights { name: call.name.detached(), access: call.access },
@@ -36,23 +35,29 @@ pub(super) async fn watch(call: Call<'_, '_>) -> Result<Response, Problem> {
     Ok(events::stream(events))
 }
 
-fn encode(name: &ObjectName, state: &State) -> Bytes {
-    let json = match state {
-        State::Absent => json!({ "type": null }).to_string().into_bytes(),
-        State::Large(data_type, expires_at) => large_object_json(*data_type, *expires_at),
-        State::Small(view, value) => {
-            let data_type = view.typed.map_or(DataType::Counter, |typed| typed.data_type);
-            let mut written = JsonValue::new(Kind::Root(data_type), Dialect::Web, usize::MAX);
-            // Without a limit there is always room.
-            let _ = value.write(&mut written);
-            object_json(name, view, written, false)
-        }
+fn encode(name: &ObjectName, state: &State) -> Forms {
+    let in_form = |as_document: bool| {
+        let json = match state {
+            State::Absent => json!({ "type": null }).to_string().into_bytes(),
+            State::Large(data_type, expires_at) => large_object_json(*data_type, *expires_at),
+            State::Small(view, value) => {
+                let data_type = view.typed.map_or(DataType::Counter, |typed| typed.data_type);
+                let mut written = JsonValue::of_object(data_type, as_document, usize::MAX);
+                // Without a limit there is always room.
+                let _ = value.write(&mut written);
+                object_json(name, view, written, false)
+            }
+        };
+        event("state", &json)
     };
-    event("state", &json)
+    let suffixed = in_form(false);
+    let document = if matches!(state, State::Small(_, Value::Map(_))) { in_form(true) } else { suffixed.clone() };
+    Forms { suffixed, document }
 }
 
 struct Events {
-    first: Option<Bytes>,
+    first: Option<Forms>,
+    as_document: bool,
     watch: Watch,
     /// The number of events until the end.
     left: usize,
@@ -74,9 +79,9 @@ impl Events {
                 },
             };
             self.rights.check(READ)?;
-            if state.is_some() {
+            if let Some(Forms { suffixed, document }) = state {
                 self.left -= 1;
-                return Ok(state);
+                return Ok(Some(if self.as_document { document } else { suffixed }));
             }
         }
         Ok(Some(Bytes::from_static(b":\n\n")))

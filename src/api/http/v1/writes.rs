@@ -6,10 +6,12 @@ use bytes::Bytes;
 
 use super::call::{Shared, require, text};
 use super::endpoints::READ;
+use super::parameters::Parameters;
 use crate::api::http::problem::{Code, Problem};
 use crate::api::json::operation::{Parser, TERMS_MAX, check_elements, take_member};
+use crate::api::json::shape::{self, Mismatch};
 use crate::api::json::value::JsonValue;
-use crate::api::json::{Dialect, condition, content, literal, shape};
+use crate::api::json::{Dialect, condition, content, document, literal};
 use crate::domain::content::Content;
 use crate::domain::context::ObjectIdentity;
 use crate::domain::datatype::condition::Conditions;
@@ -86,7 +88,7 @@ impl Write {
     /// `result` could not take the object.
     pub(super) async fn make(
         self,
-        shared: &Shared,
+        (shared, asked): (&Shared, &Parameters),
         access: &Access,
         name: &ObjectName,
         body: &[u8],
@@ -94,7 +96,7 @@ impl Write {
         receipt: &mut Receipt,
     ) -> Result<Option<UpdatedObject>, Problem> {
         let _turn = shared.engine.turn_to_decode(text_elements(body)).await?;
-        let request = self.parse(shared, access, name, body, guarantees)?;
+        let request = self.parse((shared, asked), access, name, body, guarantees)?;
         let lacks_context = request.lacks_context();
         let outcome = shared.engine.write(name, request, result.map(|value| value as _), receipt).await?;
         outcome.into_object().map_err(|unmet| refusal(unmet, lacks_context))
@@ -103,11 +105,11 @@ impl Write {
     /// The caller holds a [turn](crate::engine::Engine::turn_to_decode) for the body.
     pub(super) fn parse(
         self,
-        shared @ Shared { engine, service, .. }: &Shared,
+        (shared @ Shared { engine, service, .. }, asked): (&Shared, &Parameters),
         access: &Access,
         name: &ObjectName,
         body: &[u8],
-        guarantees: Guarantees,
+        mut guarantees: Guarantees,
     ) -> Result<WriteRequest, Problem> {
         if guarantees.is_final && guarantees.idempotency_key.is_none() {
             return Err(Problem::new(Code::INVALID, "final=true requires an idempotency key"));
@@ -117,20 +119,31 @@ impl Write {
         let mut expires_at = None;
         let (action, conditions) = decode_aside(body.len(), || {
             Ok::<_, Problem>(match self {
-                Self::Put => (Action::Put(read_put(&parser, body)?), Conditions::default()),
+                Self::Put => {
+                    let put = read_put(&parser, body)?;
+                    guarantees.needs_current_context = asked.keeps_concurrent
+                        && put.context.is_some()
+                        && !engine.data_type_bucket(&name.bucket)?.keeps_siblings();
+                    (Action::Put(put), Conditions::default())
+                }
                 Self::Update(bucket, data_type) | Self::Replace(bucket, data_type) => {
                     check_elements(body, engine.update_elements_max()).map_err(EngineError::from)?;
-                    let (update, conditions) = match replaces_value {
-                        true => read_replacement(&parser, body, &mut expires_at)?,
-                        false => read_update(&parser, data_type, name, body)?,
+                    let is_document = asked.as_document && data_type == DataType::Map;
+                    let (mut update, conditions) = match replaces_value {
+                        true => read_replacement(&parser, body, is_document, &mut expires_at)?,
+                        false => read_update(&parser, (data_type, is_document), name, body)?,
                     };
+                    guarantees.ignores_absent |= is_document && !replaces_value;
+                    if let (true, Operation::Map(map)) = (guarantees.is_final, &mut update.operation) {
+                        literal::keep_library_types(map, replaces_value);
+                    }
                     (Action::Update(bucket, update), conditions)
                 }
                 Self::Delete(context) => {
-                    let (in_body, conditions) = read_conditions(shared, name, &parser, body)?;
+                    let (in_body, conditions) = read_conditions((shared, asked), name, &parser, body)?;
                     (Action::Delete(delete(context, in_body)?), conditions)
                 }
-                Self::Check => (Action::Check, read_conditions(shared, name, &parser, body)?.1),
+                Self::Check => (Action::Check, read_conditions((shared, asked), name, &parser, body)?.1),
             })
         })?;
         if !conditions.is_empty() {
@@ -171,11 +184,14 @@ fn read_put(parser: &Parser, body: &[u8]) -> Result<PutRequest, Problem> {
 
 fn read_update(
     parser: &Parser,
-    data_type: DataType,
+    (data_type, is_document): (DataType, bool),
     name: &ObjectName,
     body: &[u8],
 ) -> Result<(Update, Conditions), Problem> {
-    let (operation, mut context, conditions) = parser.parse_conditional(data_type, text(body)?)?;
+    let (operation, mut context, conditions) = match is_document {
+        true => read_patch(parser, text(body)?)?,
+        false => parser.parse_conditional(data_type, text(body)?)?,
+    };
     check_given(context.as_ref())?;
     if let Some(bytes) = context.as_mut().filter(|bytes| is_part_context(bytes)) {
         let object = ObjectIdentity::of(name);
@@ -184,13 +200,24 @@ fn read_update(
     Ok((Update { operation, context, options: WriteOptions::default() }, conditions))
 }
 
+fn read_patch(parser: &Parser, body: &str) -> Result<(Operation, Option<Bytes>, Conditions), Problem> {
+    let (mut body, context) = parser.body(body)?;
+    let conditions = condition::take(&mut body, DataType::Map, true)?;
+    let Some((b"update", changes)) = Object::of(&body).and_then(Object::only) else {
+        return Err(Mismatch::from("must have the changes in `update`, and optionally `require` and `context`").into());
+    };
+    let patch = document::patch(changes, false, parser.map_depth_max).map_err(|error| error.within(b"update"))?;
+    Ok((Operation::Document(patch), context, conditions))
+}
+
 fn read_replacement(
     parser: &Parser,
     body: &[u8],
+    is_document: bool,
     expires_at: &mut Option<Duration>,
 ) -> Result<(Update, Conditions), Problem> {
     let (mut body, context) = parser.body(text(body)?)?;
-    let conditions = condition::take(&mut body, DataType::Map)?;
+    let conditions = condition::take(&mut body, DataType::Map, is_document)?;
     let value = take_member(&mut body, "value").filter(|value| Object::of(value).is_some());
     let value = value.ok_or_else(|| Problem::new(Code::WRONG_TYPE, MAP_REQUIRED))?;
     let is_from_read = context.is_some() || Object::of(&body).is_some_and(|body| body.get("type").is_some());
@@ -208,14 +235,18 @@ fn read_replacement(
             Err("is unknown or repeated: to replace a map, send `value`, and optionally `context` and `require`".into())
         }
     })?;
-    let map = literal::map(&value, parser.map_depth_max).map_err(|error| error.within(b"value"))?;
+    let operation = match is_document {
+        true => document::patch(&value, true, parser.map_depth_max).map(Operation::Document),
+        false => literal::map(&value, parser.map_depth_max).map(Operation::Map),
+    };
+    let operation = operation.map_err(|error| error.within(b"value"))?;
     let context = of_whole_object(context)?;
-    Ok((Update { operation: Operation::Map(map), context, options: WriteOptions::default() }, conditions))
+    Ok((Update { operation, context, options: WriteOptions::default() }, conditions))
 }
 
 /// Reads the body of a delete or a check, which has at most a context and conditions.
 fn read_conditions(
-    shared: &Shared,
+    (shared, asked): (&Shared, &Parameters),
     name: &ObjectName,
     parser: &Parser,
     body: &[u8],
@@ -228,7 +259,8 @@ fn read_conditions(
     if Object::of(&rest).is_some_and(|rest| rest.get("require").is_some()) {
         let bucket = shared.engine.data_type_bucket(&name.bucket)?;
         let data_type = bucket.check_siblings().and(bucket.data_type());
-        conditions = condition::take(&mut rest, data_type.map_err(|_| Problem::new(Code::WRONG_TYPE, NO_FIELDS))?)?;
+        let data_type = data_type.map_err(|_| Problem::new(Code::WRONG_TYPE, NO_FIELDS))?;
+        conditions = condition::take(&mut rest, data_type, asked.as_document)?;
     }
     shape::members(&rest, |_, _| {
         Err("is unknown or repeated: the body of a delete may contain only `context` and `require`".into())

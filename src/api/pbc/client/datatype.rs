@@ -98,6 +98,8 @@ fn op_of(operation: &Operation) -> DtOp {
         Operation::GSet(adds) => op.gset_op = Some(GSetOp { adds: adds.clone() }),
         Operation::Hll(adds) => op.hll_op = Some(HllOp { adds: adds.clone() }),
         Operation::Map(map) => op.map_op = Some(map_op(map)),
+        // The protocol has no documents. The server refuses a request without an operation.
+        Operation::Document(_) => {}
     }
     op
 }
@@ -119,6 +121,7 @@ fn map_update(given: &FieldUpdate) -> MapUpdate {
         FieldOperation::Counter(amount) => update.counter_op = Some(CounterOp { increment: Some(*amount) }),
         FieldOperation::Set(set) => update.set_op = Some(set_op(set)),
         FieldOperation::Register(value) => update.register_op = value.clone(),
+        FieldOperation::Typed(value) | FieldOperation::Edited(value) => update.register_op = Some(value.text.clone()),
         FieldOperation::Flag(true) => update.flag_op = Some(FlagOp::Enable.into()),
         FieldOperation::Flag(false) => update.flag_op = Some(FlagOp::Disable.into()),
         FieldOperation::Map(map) => update.map_op = Some(map_op(map)),

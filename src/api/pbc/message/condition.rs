@@ -68,6 +68,8 @@ pub(crate) fn encode(condition: &Condition) -> DtCondition {
         Predicate::Contains(member) => message.contains = Some(member),
         Predicate::Lacks(member) => message.lacks = Some(member),
         Predicate::Exists(exists) => message.exists = Some(exists),
+        // The protocol has no documents. The server refuses a condition without a comparison.
+        Predicate::Document(_) => {}
     }
     message
 }

@@ -33,6 +33,13 @@ pub(crate) enum ExportError {
     Output(#[from] io::Error),
 }
 
+#[derive(Clone, Copy)]
+pub(crate) struct ExportOptions {
+    /// The time at which expiry is evaluated, if it is not now.
+    pub(crate) expiry_at: Option<Duration>,
+    pub(crate) as_documents: bool,
+}
+
 /// Takes the text of lines, in pieces that may end anywhere.
 pub(crate) trait LineSink {
     async fn write_lines(&mut self, piece: &[u8]) -> io::Result<()>;
@@ -42,7 +49,7 @@ pub(crate) trait LineSink {
 pub(crate) async fn export(
     engine: &Engine,
     bucket: Option<BucketName>,
-    expiry_at: Option<Duration>,
+    ExportOptions { expiry_at, as_documents }: ExportOptions,
     spill: Spill,
     sink: &mut impl LineSink,
 ) -> Result<Counts, ExportError> {
@@ -50,8 +57,14 @@ pub(crate) async fn export(
     let slack = if bucket.is_none() { SLACK_IF_AWAITED } else { 0.0 };
     let (mut scan, mut batch, mut objects) = (engine.scan(bucket).await?, Vec::new(), 0);
     scan.expiry_at = expiry_at;
-    let mut output =
-        Output { sink, spill, pacer: Pacer::begin(), slack, import_bytes_max: engine.budget().import_bytes_max };
+    let mut output = Output {
+        sink,
+        as_documents,
+        spill,
+        pacer: Pacer::begin(),
+        slack,
+        import_bytes_max: engine.budget().import_bytes_max,
+    };
     while let Some(object) = scan.next().await? {
         output.add_object(object, &mut batch).await?;
         objects += 1;
@@ -62,6 +75,7 @@ pub(crate) async fn export(
 
 struct Output<'a, S> {
     sink: &'a mut S,
+    as_documents: bool,
     spill: Spill,
     pacer: Pacer,
     slack: f64,
@@ -79,12 +93,10 @@ impl<S: LineSink> Output<'_, S> {
             return Ok(self.pass_on(batch, &mut memory).await?);
         };
         let (data_type, updated) = (typed.data_type, expires.then_some(typed.dot.time));
-        let mut lines = ValueLines::new((&name, &siblings), (data_type, updated), self.import_bytes_max, batch);
+        let lines =
+            ValueLines::new((&name, &siblings), (data_type, updated), self.as_documents, self.import_bytes_max, batch);
+        let mut lines = lines.with_deadline(deadline);
         drop(view);
-        if let Some((field, value)) = deadline {
-            // An import decides by the first line whether the map has expired.
-            lines.lead_with(field, &value).map_err(|Full| EngineError::ValueTooLarge)?;
-        }
         let (mut folder, mut registers) = (Folder::new(data_type, &mut lines), Vec::new());
         let inexact = |_| ExportError::Inexact(object_text(&name));
         loop {

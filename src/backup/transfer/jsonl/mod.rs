@@ -10,6 +10,6 @@ mod weight;
 mod write;
 
 pub(crate) use self::counts::Counts;
-pub(crate) use self::export::{LineSink, export};
+pub(crate) use self::export::{ExportOptions, LineSink, export};
 pub(crate) use self::import::{ImportOptions, Importer, WITHDRAWN, imported_before};
 pub(crate) use self::write::LINE_START;

@@ -1,16 +1,23 @@
 //! Reads the line of an object.
 
+use std::collections::HashMap;
+use std::time::SystemTime;
+
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 
 use super::values;
-use crate::api::json::content;
 use crate::api::json::literal::{counter, map, set};
 use crate::api::json::shape::{self, Mismatch};
-use crate::domain::datatype::{DataType, Operation};
+use crate::api::json::{content, document};
+use crate::domain::datatype::document::Rules;
+use crate::domain::datatype::{DataType, FieldOperation, MapOperation, Operation};
+use crate::domain::dot::Time;
 use crate::domain::hll::{Form, Registers};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::replacement::Replacement;
+use crate::domain::selection::LiveCells;
+use crate::domain::tag::{Tag, TypedValue};
 use crate::support::erlang::{Term, json};
 
 /// The longest line, in bytes.
@@ -20,7 +27,8 @@ const TERMS_MAX: usize = 10 * super::write::LINE_ELEMENTS_MAX;
 /// The greatest `map_depth_max`, which the exporting server may have had.
 const MAP_DEPTH_MAX: usize = 48;
 
-const NAMES: &str = "bucket_type, bucket, key, siblings, type, value, registers, last_modified_us and continued";
+const NAMES: &str =
+    "bucket_type, bucket, key, siblings, type, value, types, document, registers, last_modified_us and continued";
 
 /// Reads a line.
 pub(crate) fn parse(line: &[u8]) -> Result<Replacement, Mismatch> {
@@ -39,7 +47,7 @@ pub(crate) fn parse(line: &[u8]) -> Result<Replacement, Mismatch> {
         json::parse_counting_all_keeping_floats(line, TERMS_MAX).map_err(|error| format!("cannot be read: {error}"))?;
     let (mut bucket_type, mut bucket, mut key, mut siblings) = (None, None, None, Vec::new());
     let (mut data_type, mut value, mut registers, mut is_continued) = (None, None, None, false);
-    let mut updated = None;
+    let (mut updated, mut types, mut document) = (None, None, None);
     shape::members(&term, |member, term| {
         match member {
             // Tools that treat the lines as a table give each of them all members.
@@ -56,6 +64,8 @@ pub(crate) fn parse(line: &[u8]) -> Result<Replacement, Mismatch> {
                 )?);
             }
             b"value" => value = Some(term),
+            b"types" => types = Some(map(term, MAP_DEPTH_MAX)?),
+            b"document" => document = Some(document_operation(term)?),
             b"registers" => registers = Some(hll_registers(term)?),
             b"last_modified_us" => updated = Some(content::time(term)?),
             b"continued" => is_continued = shape::boolean(term)?,
@@ -68,7 +78,12 @@ pub(crate) fn parse(line: &[u8]) -> Result<Replacement, Mismatch> {
     })?;
     let bucket = BucketName::new(bucket_type, bucket.ok_or("has no `bucket`")?);
     let name = ObjectName { bucket, key: key.ok_or("has no `key`")? };
-    let operation = match (data_type, value) {
+    data_type = data_type.or(document.as_ref().map(Operation::data_type));
+    let mut operation = match (data_type, value) {
+        (Some(DataType::Map), None) if document.is_some() && types.is_none() => document,
+        _ if document.is_some() => {
+            return Err("has a `document`, so it must be a map without `value` and `types`".into());
+        }
         (Some(data_type), Some(value)) => {
             Some(operation(data_type, value).map_err(|mismatch| mismatch.within(b"value"))?)
         }
@@ -84,6 +99,13 @@ pub(crate) fn parse(line: &[u8]) -> Result<Replacement, Mismatch> {
         }
         (None, None) => None,
     };
+    match (&mut operation, types) {
+        (Some(Operation::Map(map)), types) => {
+            add_types(map, types.unwrap_or_default()).map_err(|mismatch| mismatch.within(b"types"))?;
+        }
+        (_, Some(_)) => return Err("has `types`, but is not a map".into()),
+        _ => {}
+    }
     if registers.is_some() != (data_type == Some(DataType::Hll)) {
         return Err("must have `registers` if its type is hll, and must not have `registers` otherwise".into());
     }
@@ -110,6 +132,36 @@ fn operation(data_type: DataType, value: &Term) -> Result<Operation, Mismatch> {
         DataType::Hll => counter(value).map(|_| Operation::Hll(Vec::new()))?,
         DataType::Map => Operation::Map(map(value, MAP_DEPTH_MAX)?),
     })
+}
+
+fn document_operation(document: &Term) -> Result<Operation, Mismatch> {
+    let rules = Rules { now: Time::of(SystemTime::now()), ..Rules::default() };
+    let lowered = document::patch(document, true, MAP_DEPTH_MAX)?.lower(&LiveCells::default(), rules);
+    Ok(Operation::Map(lowered.map_err(|error| error.to_string())?.operation))
+}
+
+/// Gives the registers of a map their tags. `types` has the same fields, with the name of a tag in each register. The
+/// text of any other register decides its type.
+fn add_types(map: &mut MapOperation, types: MapOperation) -> Result<(), Mismatch> {
+    let mut types: HashMap<_, _> = types.updates.into_iter().map(|update| (update.field(), update.operation)).collect();
+    for update in &mut map.updates {
+        let of_field = if types.is_empty() { None } else { types.remove(&update.field()) };
+        let added = match (&mut update.operation, of_field) {
+            (FieldOperation::Map(inner), Some(FieldOperation::Map(types))) => add_types(inner, types),
+            (FieldOperation::Map(inner), _) => add_types(inner, MapOperation::default()),
+            (FieldOperation::Register(Some(text)), name) => {
+                let named = |name: FieldOperation| {
+                    Tag::ALL.into_iter().find(|tag| name.assigned_text() == Some(tag.name().as_bytes()))
+                };
+                let tag = name.map(|name| named(name).ok_or("must be string, json, time or bytes".into())).transpose();
+                let text = text.clone();
+                tag.map(|tag| update.operation = FieldOperation::Typed(TypedValue { text, tag }))
+            }
+            _ => Ok(()),
+        };
+        added.map_err(|mismatch| mismatch.within(&update.name))?;
+    }
+    Ok(())
 }
 
 fn hll_registers(term: &Term) -> Result<Registers, Mismatch> {

@@ -2,11 +2,11 @@
 
 use crate::api::json::content;
 use crate::api::json::operation::Parser;
-use crate::api::json::raw::Raw;
 use crate::api::json::shape::{self, Mismatch};
 use crate::domain::content::Content;
 use crate::support::erlang::Term;
 use crate::support::erlang::json::Object;
+use crate::support::raw_json::Raw;
 
 /// Reads `term`, the parsed `siblings` of `line`. JSON documents are copied from the line, to preserve their bytes.
 pub(super) fn siblings(term: &Term, line: &[u8]) -> Result<Vec<Content>, Mismatch> {

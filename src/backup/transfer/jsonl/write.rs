@@ -16,6 +16,7 @@ use crate::domain::datatype::value::{Full, Kind, Part, ValueSink};
 use crate::domain::dot::Time;
 use crate::domain::hll::{Form, Registers};
 use crate::domain::key::ObjectName;
+use crate::domain::tag::Tag;
 
 /// Every line that is written begins with this.
 pub(crate) const LINE_START: &str = r#"{"bucket_type":"#;
@@ -53,9 +54,15 @@ pub(crate) struct ValueLines<'a> {
     /// The fields around the current position. A register is begun only with its value, whose size counts.
     open: Vec<FieldName>,
     register: Option<FieldName>,
-    /// The top-level register that was written first, and whether its parts are being skipped now.
-    leading: Option<FieldName>,
-    skips_field: bool,
+    /// The tag of that register.
+    tag: Option<Tag>,
+    /// The deadline of the map, until it has been written. The first line must have it.
+    deadline: Option<(FieldName, Bytes)>,
+    as_document: bool,
+    /// The types of the line's tagged registers, and the number of fields in `open` that have begun in it.
+    types: Option<(JsonValue, usize)>,
+    /// An estimate for the text of the line that `weight` has not seen.
+    held_weight: usize,
     elements: usize,
     elements_max: usize,
     weight: Weight,
@@ -68,18 +75,23 @@ impl<'a> ValueLines<'a> {
     pub(crate) fn new(
         (name, siblings): (&'a ObjectName, &[&Content]),
         (data_type, updated): (DataType, Option<Time>),
+        as_document: bool,
         import_bytes_max: usize,
         out: &'a mut Vec<u8>,
     ) -> Self {
+        let as_document = as_document && data_type == DataType::Map;
         let mut lines = Self {
             name,
             data_type,
             updated,
-            value: empty(data_type),
+            value: empty(data_type, as_document),
             open: Vec::new(),
             register: None,
-            leading: None,
-            skips_field: false,
+            tag: None,
+            deadline: None,
+            as_document,
+            types: None,
+            held_weight: 0,
             elements: 0,
             elements_max: LINE_ELEMENTS_MAX,
             weight: Weight::default(),
@@ -90,13 +102,9 @@ impl<'a> ValueLines<'a> {
         lines
     }
 
-    /// Writes a top-level register before all other fields, instead of in its usual place.
-    pub(crate) fn lead_with(&mut self, field: FieldName, value: &Bytes) -> Result<(), Full> {
-        for part in [Part::FieldStart(&field), Part::Register(Some(value)), Part::FieldEnd] {
-            self.take(part)?;
-        }
-        self.leading = Some(field);
-        Ok(())
+    /// An import decides by the first line whether the map has expired, so that line gets a copy of the deadline.
+    pub(crate) fn with_deadline(self, deadline: Option<(FieldName, Bytes)>) -> Self {
+        Self { deadline, ..self }
     }
 
     /// Ends the last line. A HyperLogLog comes with its registers, since they do not follow from its estimate.
@@ -112,14 +120,19 @@ impl<'a> ValueLines<'a> {
         let start = self.out.len();
         push_head(self.out, self.name, siblings);
         let updated = self.updated.map_or_else(String::new, |time| format!(r#","last_modified_us":{}"#, time.0));
-        self.out.extend(format!(r#"{more}{updated},"type":"{}","value":"#, self.data_type.name()).bytes());
-        (self.elements, self.weight) = (0, Weight::default());
+        let member = if self.as_document { "document" } else { "value" };
+        self.out.extend(format!(r#"{more}{updated},"type":"{}","{member}":"#, self.data_type.name()).bytes());
+        (self.elements, self.weight, self.held_weight) = (0, Weight::default(), 0);
         self.weight.add(&self.out[start..]);
     }
 
     fn end_line(&mut self, tail: &str) {
-        let rest = mem::replace(&mut self.value, empty(self.data_type)).finish();
-        for part in [&rest, tail.as_bytes(), b"}\n"] {
+        let rest = mem::replace(&mut self.value, empty(self.data_type, self.as_document)).finish();
+        let types = self.types.take().map_or_else(Vec::new, |(mut types, depth)| {
+            (0..depth).for_each(|_| _ = types.take(Part::FieldEnd));
+            [br#","types":"#, &types.finish()[..]].concat()
+        });
+        for part in [&rest, &types, tail.as_bytes(), b"}\n"] {
             self.out.extend_from_slice(part);
         }
     }
@@ -127,8 +140,13 @@ impl<'a> ValueLines<'a> {
     /// Goes on in the next line, if this one has no room for a member or field of this size.
     fn make_room(&mut self, size_bytes: usize) -> Result<(), Full> {
         let is_full = self.elements >= self.elements_max || self.value.size_bytes() >= FULL_LINE_BYTES;
-        if is_full || (self.elements > 0 && self.weight.bytes() + Weight::of_element(size_bytes) > self.weight_max) {
+        let weight = self.weight.bytes() + self.held_weight + Weight::of_element(size_bytes);
+        if is_full || (self.elements > 0 && weight > self.weight_max) {
             self.open.iter().try_for_each(|_| self.value.take(Part::FieldEnd))?;
+            if let Some((field, value)) = self.deadline.take() {
+                let parts = [Part::FieldStart(&field), Part::Register(Some(&value)), Part::FieldEnd];
+                parts.into_iter().try_for_each(|part| self.value.take(part))?;
+            }
             self.end_line("");
             self.begin_line(&[], r#","continued":true"#);
             self.open.iter().try_for_each(|field| self.value.take(Part::FieldStart(field)))?;
@@ -138,37 +156,76 @@ impl<'a> ValueLines<'a> {
     }
 
     fn begin_field(&mut self, field: FieldName, value_bytes: usize) -> Result<(), Full> {
-        self.make_room(field.name.len() + value_bytes)?;
+        // In a document, a counter and its register are one number, which cannot be split.
+        if !self.value.is_at(&field.name) {
+            self.make_room(field.name.len() + value_bytes)?;
+        }
+        self.deadline.take_if(|(deadline, _)| self.open.is_empty() && *deadline == field);
         self.value.take(Part::FieldStart(&field))?;
         self.open.push(field);
         Ok(())
     }
+
+    /// Records the tag of the register that has just begun.
+    fn add_type(&mut self, tag: Tag) -> Result<(), Full> {
+        if self.as_document {
+            self.value.take_tag(tag);
+            return Ok(());
+        }
+        let (types, depth) = self.types.get_or_insert_with(|| (empty(DataType::Map, false), 0));
+        for field in &self.open[mem::replace(depth, self.open.len())..] {
+            types.take(Part::FieldStart(field))?;
+            self.held_weight += Weight::of_element(field.name.len());
+            self.elements += 1;
+        }
+        types.take(Part::Register(Some(&tag.name().into())))
+    }
+
+    fn end_field(&mut self) -> Result<(), Full> {
+        if let Some((types, depth)) = self.types.as_mut().filter(|(_, depth)| *depth == self.open.len()) {
+            *depth -= 1;
+            types.take(Part::FieldEnd)?;
+        }
+        self.open.pop();
+        self.value.take(Part::FieldEnd)
+    }
 }
 
-fn empty(data_type: DataType) -> JsonValue {
-    JsonValue::new(Kind::Root(data_type), Dialect::Extended, usize::MAX)
+fn empty(data_type: DataType, as_document: bool) -> JsonValue {
+    let kind = Kind::Root(data_type);
+    if as_document {
+        JsonValue::document(kind, usize::MAX)
+    } else {
+        JsonValue::new(kind, Dialect::Extended, usize::MAX)
+    }
 }
 
 impl ValueSink for ValueLines<'_> {
+    fn take_tag(&mut self, tag: Tag) {
+        self.tag = Some(tag);
+    }
+
     fn take(&mut self, part: Part<'_>) -> Result<(), Full> {
-        let is_leading = matches!(part, Part::FieldStart(field) if self.leading.as_ref() == Some(field));
-        if self.skips_field || (is_leading && self.open.is_empty()) {
-            self.skips_field = !matches!(part, Part::FieldEnd);
-            return Ok(());
-        }
         if let Some(register) = self.register.take() {
-            self.begin_field(register, if let Part::Register(Some(value)) = part { value.len() } else { 0 })?;
+            self.begin_field(register, part.size_bytes())?;
+        }
+        if let Some(tag) = self.tag.take() {
+            self.add_type(tag)?;
         }
         match part {
             Part::FieldStart(field) if field.kind == FieldKind::Register => self.register = Some(field.clone()),
             Part::FieldStart(field) => self.begin_field(field.clone(), 0)?,
             Part::Member(member) => self.make_room(member.len()).and_then(|()| self.value.take(part))?,
-            Part::FieldEnd => self.value.take(part).map(|()| drop(self.open.pop()))?,
+            Part::FieldEnd => self.end_field()?,
             _ => self.value.take(part)?,
         }
         let start = self.out.len();
         self.value.move_to(self.out);
         self.weight.add(&self.out[start..]);
+        if self.as_document {
+            // The writer may hold this part back.
+            self.held_weight += Weight::of_element(part.size_bytes());
+        }
         Ok(())
     }
 }
@@ -188,7 +245,8 @@ mod tests {
         let value = Value::Map(vec![named("m_map", inner), named("z_flag", FieldValue::Flag(true))]);
         let name = ObjectName { bucket: BucketName::new(Some("t".into()), "b".into()), key: "k".into() };
         let mut out = Vec::new();
-        let mut lines = ValueLines::new((&name, &[&Content::default()]), (DataType::Map, None), usize::MAX, &mut out);
+        let mut lines =
+            ValueLines::new((&name, &[&Content::default()]), (DataType::Map, None), false, usize::MAX, &mut out);
         lines.elements_max = 3;
         value.write(&mut lines).unwrap();
         lines.finish(None);
@@ -210,7 +268,7 @@ mod tests {
         let named = |(name, value): (&str, _)| (field::parse(name.as_bytes(), Dialect::Extended).unwrap(), value);
         let name = ObjectName { bucket: BucketName::new(Some("t".into()), "b".into()), key: "k".into() };
         let mut out = Vec::new();
-        let mut lines = ValueLines::new((&name, &[]), (DataType::Map, None), MAX, &mut out);
+        let mut lines = ValueLines::new((&name, &[]), (DataType::Map, None), false, MAX, &mut out);
         Value::Map(fields.map(named).into()).write(&mut lines).unwrap();
         lines.finish(None);
         for line in out.split_inclusive(|byte| *byte == b'\n') {

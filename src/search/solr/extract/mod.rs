@@ -2,6 +2,7 @@
 
 mod data_type;
 mod formats;
+mod map_document;
 mod object;
 
 pub(crate) use self::data_type::DataTypeExtractor;

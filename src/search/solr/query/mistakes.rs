@@ -3,6 +3,7 @@
 use std::ops::Bound;
 
 use super::lexer::Token;
+use crate::domain::datatype::document::STRING_TERM;
 use crate::search::solr::error::{QueryError, excerpt};
 use crate::search::solr::value::boolean_word;
 
@@ -97,10 +98,31 @@ impl Warning {
         (numbers.len() * 2 > sample.len() && !has_fixed_width).then(|| Self::numbers_as_text("string_sort", field))
     }
 
+    /// For a sort by a name of a document. `sample` has its terms. Strings of equal length, like postcodes, sort well.
+    pub(crate) fn document_sort(name: &str, sample: &[String]) -> Option<Self> {
+        let strings: Vec<_> =
+            sample.iter().filter_map(|term| Some(term.strip_prefix(STRING_TERM)?.to_owned())).collect();
+        Self::string_sort(name, &strings).filter(|_| strings.iter().any(|it| it.len() != strings[0].len()))
+    }
+
+    pub(super) fn wrong_type(name: &str, held: &str) -> Self {
+        let message = format!("'{}' holds {held}, which this value, pattern or range can never match", excerpt(name));
+        Self { code: "wrong_type", message }
+    }
+
+    pub(super) fn relative_time_on_strings(name: &str) -> Self {
+        let message = format!(
+            "'{}' holds times as strings, which NOW and date arithmetic would miss: write the time in the same format \
+             as the stored values",
+            excerpt(name)
+        );
+        Self { code: "string_date", message }
+    }
+
     fn numbers_as_text(code: &'static str, field: &str) -> Self {
         let message = format!(
-            "the field '{}' contains strings, so 100 sorts between 10 and 30: to compare numbers, give the field a \
-             numeric type in the schema",
+            "the field '{}' contains strings, so 100 sorts between 10 and 30: to compare numbers, store them as a \
+             document's numbers and use the name without a suffix, or give the field a numeric type in the schema",
             excerpt(field)
         );
         Self { code, message }

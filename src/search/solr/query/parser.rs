@@ -5,11 +5,12 @@ use std::ops::Bound;
 use super::conditions::{Conditions, Size};
 use super::lexer::{Lexer, Token, first_wildcard};
 use super::mistakes::{self, Operators, Warning};
+use super::names::{self, Names};
 use super::review::{Review, Usage};
-use super::tree::{Occur, Query, Target};
+use super::tree::{Condition, Occur, Query, Target};
 use crate::search::solr::error::QueryError;
 use crate::search::solr::request::{Dialect, SolrRequest};
-use crate::search::solr::schema::Schema;
+use crate::search::solr::schema::{Field, Schema};
 use crate::search::solr::value::Scalar;
 
 /// Solr's limit for one list.
@@ -19,6 +20,7 @@ const DEPTH_MAX: usize = 64;
 /// Parses the queries of one request, which share a limit on their size.
 pub(crate) struct Parser<'a> {
     schema: &'a Schema,
+    pub(crate) names: Names<'a>,
     request: &'a SolrRequest,
     /// What a clause is without an operator.
     unmarked: Occur,
@@ -28,10 +30,11 @@ pub(crate) struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
-    pub(crate) fn new(schema: &'a Schema, request: &'a SolrRequest) -> Self {
+    pub(crate) fn new(names: Names<'a>, request: &'a SolrRequest) -> Self {
+        let schema = names.schema;
         let unmarked =
             if request.requires_all.unwrap_or(schema.requires_all) { Occur::Required } else { Occur::Optional };
-        Self { schema, request, unmarked, size: Size::default(), review: None }
+        Self { schema, names, request, unmarked, size: Size::default(), review: None }
     }
 
     /// Parses the request only to collect its warnings and the fields that it uses.
@@ -56,6 +59,15 @@ impl<'a> Parser<'a> {
         let mut clauses = vec![(Occur::Required, self.parse(&self.request.query)?)];
         for filter in &self.request.filters {
             clauses.push((Occur::Required, Query::Boost(Box::new(self.parse(filter)?), 0.0)));
+        }
+        for (field, name) in
+            self.request.bucket.iter().flat_map(|it| [("_yz_rt", &it.bucket_type), ("_yz_rb", &it.bucket)])
+        {
+            let is_named = Query::Field(
+                Target::named(self.names.schema, field)?,
+                Condition::Term(String::from_utf8_lossy(name).into()),
+            );
+            clauses.push((Occur::Required, Query::Boost(Box::new(is_named), 0.0)));
         }
         Ok(Query::Clauses(clauses))
     }
@@ -196,6 +208,55 @@ impl<'a> Parser<'a> {
         if matches!(name, "_query_" | "_val_") {
             return Err(QueryError::unsupported(name));
         }
+        let Some(target) = self.names.document(name) else { return self.on_field(lexer, name, token, distance) };
+        if let Some(review) = &mut self.review {
+            review.fields.entry(name.into()).or_insert(Usage::Searched);
+        }
+        let (names, (query, is_relative)) = (self.names, self.on_document(lexer, name, &target, token, distance)?);
+        let others: Vec<_> = names.text_fields(name).chain(names.used_field(name)).collect();
+        if others.is_empty() {
+            self.warn(|| names.wrong_type(name, &target, &query, is_relative));
+        }
+        let mut queries = vec![query];
+        for other in others {
+            queries.extend(self.on_field(lexer, &other.name, token, distance)?);
+        }
+        Ok(Some(names::any_of(queries)))
+    }
+
+    /// Also returns whether a bound of a range is a computed time.
+    fn on_document(
+        &mut self,
+        lexer: &Lexer<'_>,
+        name: &str,
+        target: &Target,
+        token: Token<'_>,
+        distance: Option<Distance>,
+    ) -> Result<(Query, bool), QueryError> {
+        let now = self.request.now;
+        self.size.add(3 * name.len())?;
+        let bounds = match (token, distance) {
+            (Token::Word(text), None) => return Ok((names::equal(target, &lexer.unescape(text)?, false, now), false)),
+            (Token::Quoted(text), _) => return Ok((names::equal(target, &lexer.unescape(text)?, true, now), false)),
+            (Token::Wildcard("*"), _) => [Bound::Unbounded, Bound::Unbounded],
+            (Token::Range(lower, upper), _) => [unescaped(lexer, lower)?, unescaped(lexer, upper)?],
+            _ => {
+                let token = if token == Token::Regex(".*") { Token::Wildcard("**") } else { token };
+                let query = self.on(lexer, (name, &Field::hidden(true)), token, distance)?;
+                return Ok((names::by_spelling(target, query.unwrap_or(Query::Nothing)), false));
+            }
+        };
+        let is_relative = |bound: &_| matches!(bound, Bound::<String>::Included(it) | Bound::Excluded(it) if names::is_relative(it, now));
+        Ok((names::range(target, bounds.each_ref(), now), bounds.iter().any(is_relative)))
+    }
+
+    fn on_field(
+        &mut self,
+        lexer: &Lexer<'_>,
+        name: &str,
+        token: Token<'_>,
+        distance: Option<Distance>,
+    ) -> Result<Option<Query>, QueryError> {
         if let Some(review) = &mut self.review {
             review.add_field(self.schema, name, Usage::Searched);
             // An undefined field is reported later, when the index can suggest another name.
@@ -209,21 +270,25 @@ impl<'a> Parser<'a> {
                 _ => {}
             }
         }
+        self.on(lexer, (name, self.schema.searchable(name)?), token, distance)
+    }
+
+    fn on(
+        &mut self,
+        lexer: &Lexer<'_>,
+        (name, field): (&str, &Field),
+        token: Token<'_>,
+        distance: Option<Distance>,
+    ) -> Result<Option<Query>, QueryError> {
         if let Token::Regex(text) = token {
             self.warn(|| Warning::regex_syntax(text));
         }
-        let field = self.schema.searchable(name)?;
         let mut on = Conditions {
             field,
             target: Target::new(name, field),
             dialect: self.request.dialect,
             now: self.request.now,
             size: &mut self.size,
-        };
-        let unescaped = |bound| match bound {
-            Bound::Included(text) => lexer.unescape(text).map(Bound::Included),
-            Bound::Excluded(text) => lexer.unescape(text).map(Bound::Excluded),
-            Bound::Unbounded => Ok(Bound::Unbounded),
         };
         Ok(Some(match (token, distance) {
             (Token::Word(text), None) => return on.word(&lexer.unescape(text)?, self.unmarked),
@@ -240,9 +305,17 @@ impl<'a> Parser<'a> {
                 _ => lexer.unescape(text).and_then(|_| on.wildcard(text))?,
             },
             (Token::Regex(text), _) => on.regex(text)?,
-            (Token::Range(lower, upper), _) => on.range(unescaped(lower)?, unescaped(upper)?)?,
+            (Token::Range(lower, upper), _) => on.range(unescaped(lexer, lower)?, unescaped(lexer, upper)?)?,
             _ => return Err(lexer.unexpected()),
         }))
+    }
+}
+
+fn unescaped(lexer: &Lexer<'_>, bound: Bound<&str>) -> Result<Bound<String>, QueryError> {
+    match bound {
+        Bound::Included(text) => lexer.unescape(text).map(Bound::Included),
+        Bound::Excluded(text) => lexer.unescape(text).map(Bound::Excluded),
+        Bound::Unbounded => Ok(Bound::Unbounded),
     }
 }
 
@@ -257,6 +330,7 @@ fn is_pattern(token: Token<'_>, has_tilde: bool) -> bool {
 }
 
 /// A tilde, with its number if it has one.
+#[derive(Clone, Copy)]
 struct Distance(Option<f32>);
 
 fn tilde(lexer: &mut Lexer<'_>) -> Result<Option<Distance>, QueryError> {

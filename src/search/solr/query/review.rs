@@ -6,7 +6,7 @@ use strsim::{normalized_damerau_levenshtein as similarity, osa_distance};
 
 use super::mistakes::Warning;
 use crate::search::solr::error::{QueryError, excerpt};
-use crate::search::solr::request::{Dialect, SolrRequest};
+use crate::search::solr::request::SolrRequest;
 use crate::search::solr::schema::Schema;
 
 const WARNINGS_MAX: usize = 10;
@@ -35,7 +35,7 @@ pub(crate) struct Review {
 impl Review {
     /// Starts with the fields that the request names outside its queries.
     pub(super) fn new(schema: &Schema, request: &SolrRequest) -> Self {
-        let mut review = Self { is_strict: request.dialect == Dialect::Strict, ..Self::default() };
+        let mut review = Self { is_strict: request.dialect.is_strict(), ..Self::default() };
         for name in request.fields.patterns.iter().filter(|name| !name.contains(['*', '?'])) {
             review.add_field(schema, name, Usage::Returned);
         }
@@ -94,10 +94,12 @@ impl Review {
         &mut self,
         schema: &Schema,
         (name, usage): (&str, Usage),
+        is_of_document: bool,
         indexed: &BTreeSet<String>,
     ) -> Result<(), QueryError> {
         let shown = excerpt(name);
         let (mut message, is_error) = match schema.field(name) {
+            _ if is_of_document => (format!("no indexed map has a value named '{shown}'"), false),
             None => (format!("undefined field {shown}"), usage >= Usage::Searched),
             Some(field) if field.is_indexed => (format!("no indexed object has the field '{shown}'"), false),
             Some(_) => (format!("the field '{shown}' is not indexed"), usage == Usage::Sorted),
@@ -105,13 +107,17 @@ impl Review {
         let is_indexed = |name: &str| schema.field(name).is_some_and(|field| field.is_indexed);
         let candidates = indexed.iter().map(String::as_str).filter(|known| !known.starts_with(BUILT_IN_PREFIX));
         let prefix = format!("{name}.");
-        if let Some(nested) = indexed.iter().find(|known| known.starts_with(&prefix)) {
+        let nested = indexed.iter().find(|known| known.starts_with(&prefix));
+        if let Some(nested) = nested {
             message += &format!(": name a nested field as '{shown}.FIELD', such as '{}'", excerpt(nested));
         } else if let Some(nearest) = nearest(name, candidates) {
             message += &format!(": did you mean '{}'?", excerpt(nearest));
         } else if name.ends_with("_map") {
             message += &format!(": name a nested field as '{shown}.FIELD'");
-        } else if !is_indexed(name) && ["_s", "_i"].iter().all(|suffix| is_indexed(&format!("{name}{suffix}"))) {
+        } else if !is_of_document
+            && !is_indexed(name)
+            && ["_s", "_i"].iter().all(|suffix| is_indexed(&format!("{name}{suffix}")))
+        {
             message += &format!(
                 ": the schema requires a type suffix in the object's field name, such as '{shown}_s' for a string or \
                  '{shown}_i' for an integer"
@@ -121,7 +127,7 @@ impl Review {
             return Err(QueryError(message));
         }
         let warning = Warning { code: "unknown_field", message };
-        if !is_indexed(name) {
+        if !is_indexed(name) && (!is_of_document || nested.is_some()) {
             return self.report(warning);
         }
         self.warn(warning);

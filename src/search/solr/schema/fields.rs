@@ -131,6 +131,19 @@ fn starred<'a>(pattern: &str, name: &'a str) -> Option<&'a str> {
 }
 
 impl Field {
+    /// A field that no schema declares, whose values are its terms.
+    pub(in crate::search::solr) fn hidden(is_multi_valued: bool) -> Self {
+        let kind = Arc::new(Kind::Scalar(Scalar::Str));
+        Self {
+            kind,
+            is_indexed: true,
+            is_stored: false,
+            is_multi_valued,
+            sorts_missing_first: false,
+            sorts_missing_last: true,
+        }
+    }
+
     /// The type of its stored values and of its terms.
     pub(in crate::search::solr) fn scalar(&self) -> Scalar {
         if let Kind::Scalar(scalar) = *self.kind { scalar } else { Scalar::Str }

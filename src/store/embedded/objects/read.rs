@@ -8,7 +8,7 @@ use super::floors::floors_above;
 use super::header::{Body, Header, SiblingEntry};
 use super::packed::PackedPage;
 use super::scan::{LivePages, LiveScan};
-use crate::domain::cell::{Cell, CellKey, Element, Path, Payload};
+use crate::domain::cell::{Cell, CellKey, Element, FieldKind, Path, Payload};
 use crate::domain::dot::Dot;
 use crate::domain::key::ObjectName;
 use crate::domain::selection::{LiveCells, Selection};
@@ -186,8 +186,11 @@ fn add_presence(header: &Header, cells: &mut Vec<Cell>) {
 
 /// The selected live cells.
 fn live_cells(view: &TreeView, header: &Header, selections: &[Selection]) -> Result<LiveCells, StoreError> {
-    let expected =
-        |selection: &Selection| if matches!(selection, Selection::Siblings) { header.siblings.len() } else { 1 };
+    let expected = |selection: &Selection| match selection {
+        Selection::Siblings => header.siblings.len(),
+        Selection::Name(_) => 2,
+        Selection::Key(_) | Selection::Subtree(_) => 1,
+    };
     let (mut cells, mut keys) = (Vec::with_capacity(selections.iter().map(expected).sum()), CellKeys::default());
     for selection in selections {
         if matches!(selection, Selection::Subtree(path) if path.fields().is_empty()) {
@@ -199,6 +202,10 @@ fn live_cells(view: &TreeView, header: &Header, selections: &[Selection]) -> Res
             }
             (Selection::Key(key), _) if key.is_root_presence() => add_presence(header, &mut cells),
             (Selection::Key(key), _) => cells_at(view, header, key, &mut keys, &mut cells)?,
+            (Selection::Name(path), Body::Packed(packed)) => {
+                packed.tree.cells_of_name(&header.actors, path, &mut cells)?
+            }
+            (Selection::Name(path), _) => spread_cells_of_name(view, header, path, &mut cells)?,
             (Selection::Subtree(path), Body::Packed(packed)) => {
                 packed.tree.cells_within(&header.actors, path, &mut cells)?
             }
@@ -211,6 +218,26 @@ fn live_cells(view: &TreeView, header: &Header, selections: &[Selection]) -> Res
         }
     }
     Ok(LiveCells::new(cells))
+}
+
+#[inline(never)]
+fn spread_cells_of_name(
+    view: &TreeView,
+    header: &Header,
+    path: &Path,
+    cells: &mut Vec<Cell>,
+) -> Result<(), StoreError> {
+    for kind in FieldKind::ALL {
+        let before = cells.len();
+        for key in Selection::keys_of_name(path, kind) {
+            cells_at(view, header, &key, &mut CellKeys::default(), cells)?;
+            // A field without a presence does not exist.
+            if cells.len() == before {
+                break;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Adds the selected siblings.

@@ -135,10 +135,12 @@ impl Filter {
     ) -> Result<Option<Result<(), Full>>, StoreError> {
         let Some(cell) = &self.live(key, value)? else { return Ok(None) };
         Ok(Some(match &cell.element {
-            BorrowedElement::Member(member) if cell.payload.is_empty() => folder.push_member(cell.path, member),
+            BorrowedElement::Member(member) if cell.payload.is_empty() && !folder.is_in_register() => {
+                folder.push_member(cell.path, member)
+            }
             BorrowedElement::Member(_) => folder.push(&cell.to_cell()?),
             BorrowedElement::Other(element) => {
-                folder.push_element(cell.path, element, &decode_payload(element, cell.payload.to_bytes())?)
+                folder.push_element(cell.path, element, cell.dot, &decode_payload(element, cell.payload.to_bytes())?)
             }
         }))
     }
@@ -252,8 +254,8 @@ impl CellPages for LivePages {
             #[inline(always)]
             |key, value| {
                 folded = match filter.plain_member(key.bytes(), &value) {
-                    Some(member) => folder.push_member(&filter.at, member),
-                    None => match filter.fold(key, value, folder)? {
+                    Some(member) if !folder.is_in_register() => folder.push_member(&filter.at, member),
+                    _ => match filter.fold(key, value, folder)? {
                         Some(folded) => folded,
                         None => return Ok(ControlFlow::Continue(())),
                     },

@@ -21,7 +21,7 @@ fn add(bench: &mut Bench, bucket: &str, objects: usize, members: &[u8]) {
 
 #[track_caller]
 fn expect_sizes(bench: &Bench, skips_buckets: bool, expected: &[(&str, u64)]) {
-    let usage = estimate(&bench.tree.stored(), &|| false).unwrap();
+    let usage = estimate(&bench.tree, &|| false).unwrap();
     assert_eq!(usage.skips_buckets, skips_buckets);
     for (bucket, true_bytes) in expected {
         let size = usage.buckets.iter().find(|size| size.bucket == format!("default/{bucket}"));
@@ -58,4 +58,14 @@ fn a_large_bucket_is_found_among_more_buckets_than_are_examined() {
     let before = blocks();
     expect_sizes(&bench, true, &[("the largest", large_bytes)]);
     assert!(blocks() - before < 2000, "{} blocks were read", blocks() - before);
+}
+
+#[test]
+fn buckets_that_are_only_in_memory_are_ranked() {
+    let mut bench = Bench::new();
+    add(&mut bench, "few members", 20, &[1]);
+    add(&mut bench, "many members", 5, &Vec::from_iter(0..200));
+    let usage = estimate(&bench.tree, &|| false).unwrap();
+    let names: Vec<_> = usage.buckets.iter().map(|size| &size.bucket[..]).collect();
+    assert_eq!(names, ["default/many members", "default/few members"]);
 }

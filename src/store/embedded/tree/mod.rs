@@ -158,6 +158,12 @@ impl Tree {
         self.0.layers.read().current.clone()
     }
 
+    /// The rows in memory and the tables of one moment.
+    pub(crate) fn unflushed_and_stored(&self) -> (Vec<Arc<Memtable>>, Arc<TableSet>) {
+        let layers = self.layers();
+        (layers.unflushed().cloned().collect(), layers.stored.clone())
+    }
+
     /// Begins a generation of layers, and frees earlier ones that nobody reads. Returns the earliest sequence number
     /// that anybody reads now or later.
     fn begin_generation(&self, change: impl FnOnce(&mut Layers)) -> SequenceNumber {

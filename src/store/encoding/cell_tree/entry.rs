@@ -171,12 +171,16 @@ impl<'a> Entry<'a> {
     }
 
     #[inline(always)]
-    pub(super) fn compare_with_field(mut self, field: &FieldName) -> Option<Ordering> {
+    pub(super) fn compare_with_field(self, field: &FieldName) -> Option<Ordering> {
+        Some(self.compare_with_name(&field.name)?.then_with(|| self.detail().cmp(&kind_byte(field.kind))))
+    }
+
+    #[inline(always)]
+    pub(super) fn compare_with_name(mut self, name: &[u8]) -> Option<Ordering> {
         if self.entry_type() != FIELD {
             return Some(Ordering::Less);
         }
-        let by_name = compare_names(take_string(&mut self.body)?, &field.name);
-        Some(by_name.then_with(|| self.detail().cmp(&kind_byte(field.kind))))
+        Some(compare_names(take_string(&mut self.body)?, name))
     }
 
     #[inline(always)]

@@ -19,7 +19,8 @@ use smallvec::SmallVec;
 use self::entry::{Dots, Entry, FIELD, MEMBER, PRESENCE, WITH_PRESENCE, seek, sort_key};
 use self::merge::{DEPTH_MAX, Merge, compare_cells, compare_paths};
 use super::varint::{put_string, put_varint, take_string, take_varint, time_at, time_offset};
-use crate::domain::cell::{Cell, CellKey, FieldName, Path};
+use crate::domain::cell::{Cell, CellKey, FieldKind, FieldName, Path};
+use crate::domain::datatype::paths;
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
 use crate::domain::dot::Time;
 use crate::support::receipt::StoreError;
@@ -124,8 +125,13 @@ impl CellTree {
     /// The entries of a field. They are empty if the field has no cells.
     #[inline(always)]
     fn entries_at(&self, path: &Path) -> Option<&[u8]> {
+        self.entries_in(path.fields())
+    }
+
+    #[inline(always)]
+    fn entries_in(&self, fields: &[FieldName]) -> Option<&[u8]> {
         let mut entries = self.entries();
-        for field in path.fields() {
+        for field in fields {
             let found = seek(
                 &mut entries,
                 #[inline(always)]
@@ -151,6 +157,32 @@ impl CellTree {
             )? {
                 let entry = if wanted.0 == PRESENCE { entry.presence()? } else { entry };
                 cells.push(self.cell(actors, &key.path, entry)?);
+                entries = after;
+            }
+            Some(())
+        };
+        find().ok_or(DAMAGED)
+    }
+
+    /// Appends the cells of [a name](crate::domain::selection::Selection::Name), in order.
+    pub(crate) fn cells_of_name(&self, actors: &Actors, path: &Path, cells: &mut Vec<Cell>) -> Result<(), StoreError> {
+        let mut find = || {
+            let (last, map) = path.fields().split_last()?;
+            let mut entries = self.entries_in(map)?;
+            while let Some((entry, after)) = seek(&mut entries, |entry| entry.compare_with_name(&last.name))? {
+                let (_, kind, mut inside) = entry.field()?;
+                let path = match map {
+                    _ if kind == last.kind => path.clone(),
+                    [] => paths::child(&Path::root(), &last.name, kind),
+                    _ => path.with_kind(kind),
+                };
+                if !matches!(kind, FieldKind::Map | FieldKind::Set) {
+                    self.collect(actors, &path, inside, cells)?;
+                    inside = &[];
+                }
+                while let Some(entry) = Entry::take(&mut inside).filter(|entry| entry.has_presence()) {
+                    cells.push(self.cell(actors, &path, entry.presence()?)?);
+                }
                 entries = after;
             }
             Some(())
@@ -213,7 +245,7 @@ impl CellTree {
             let entry = Entry::take(&mut entries).ok_or(Stop::Damaged)?;
             match entry.entry_type() {
                 PRESENCE => {}
-                MEMBER => {
+                MEMBER if !folder.is_in_register() => {
                     let member = entry.cell().ok_or(Stop::Damaged)?.content;
                     if actors.len() == 1 || last_member.replace(member) != Some(member) {
                         folder.show_member(member)?;
@@ -228,9 +260,9 @@ impl CellTree {
                     }
                 }
                 _ => {
-                    let (element, _, payload) =
+                    let (element, dot, payload) =
                         entry.decode(Dots { actors, base: self.base }, &self.stored).ok_or(Stop::Damaged)?;
-                    folder.show(&element, &payload);
+                    folder.show(&element, dot, &payload);
                 }
             }
         }

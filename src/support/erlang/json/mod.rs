@@ -49,8 +49,13 @@ impl<'a> Object<'a> {
 
     /// All names and values, in order.
     pub(crate) fn members(self) -> impl Iterator<Item = (&'a [u8], &'a Term)> {
+        self.shared_members().map(|(name, value)| (&name[..], value))
+    }
+
+    /// The same, with names that can be kept without a copy.
+    pub(crate) fn shared_members(self) -> impl Iterator<Item = (&'a Bytes, &'a Term)> {
         self.0.iter().filter_map(|pair| match pair.as_pair()? {
-            (Term::Binary(name), value) => Some((&name[..], value)),
+            (Term::Binary(name), value) => Some((name, value)),
             _ => None,
         })
     }

@@ -100,13 +100,13 @@ pub(crate) struct RunningRequest {
     pub(crate) waits_for_durability: bool,
 }
 
-/// An estimate of how the table files are divided among buckets.
+/// An estimate of how the data is divided among buckets.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct DiskUsage {
     pub(crate) buckets: Vec<BucketSize>,
     /// The rest of the tables: smaller buckets, deleted data, change feeds, Atomix maps, and what the estimate missed.
     pub(crate) other_bytes: u64,
-    /// The recent writes in the write-ahead log, which no bucket's size includes yet.
+    /// The size of the write-ahead log. The buckets' sizes include the rows that it holds.
     pub(crate) unflushed_bytes: u64,
     /// Whether there are too many buckets to examine all of them.
     pub(crate) skips_buckets: bool,

@@ -3,6 +3,7 @@
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value as Json, json};
 
+use crate::indexing::any_store::{indexing, reach};
 use crate::support::{Server, http_get, text};
 use crate::v1::{Client, key};
 
@@ -79,7 +80,8 @@ fn errors_show_the_correct_form() {
         ("name_register:(Ann Bo)*", "would match everything"),
         ("name_register=Cy", "write name_register:Cy"),
         ("ok_flag:on and name_register:Cy", "for 'and': write the operator in uppercase, as AND"),
-        ("&sort=name+asc", "'name' is not indexed: did you mean 'name_register'?"),
+        ("&sort=name+asc&solr=true", "'name' is not indexed: did you mean 'name_register'?"),
+        ("home:*", "name a nested field as 'home.FIELD', such as 'home.city'"),
     ] {
         let problem = search(&server, request);
         assert_eq!(problem["status"], 422, "{request}: {problem}");
@@ -91,27 +93,41 @@ fn errors_show_the_correct_form() {
 fn unknown_fields_are_reported_with_the_nearest_name() {
     let server = start();
     for (request, ending) in [
-        ("name:Ann", "the field 'name' is not indexed: did you mean 'name_register'?"),
-        ("name_regster:Ann", "'name_register'?"),
-        ("-nme:Ann", "'name_register'?"),
-        ("home.city:Ubud", "'home_map.city_register'?"),
         ("home_map:*", "'home_map.FIELD', such as 'home_map.city_register'"),
         ("&fields=h_map", "'h_map.FIELD'"),
-        ("key:Ann", "'_yz_rk'?"),
         ("_yz_key:Ann", "'_yz_rk'?"),
-        ("age:31", "'age_i' for an integer"),
-        ("Ann&default_field=name", "'name_register'?"),
-        ("&filter=ok:on", "'ok_flag'?"),
-        ("&facet=ok", "'ok_flag'?"),
         ("&fields=ok", "'ok_flag'?"),
     ] {
         let warning = mistake(&server, request);
         assert_eq!(warning["code"], "unknown_field", "{request}");
         assert!(warning["message"].as_str().unwrap().ends_with(ending), "{request}: {warning}");
     }
+    // Solr does not know the names of documents. In an index without maps, they are refused.
+    let objects = indexing(Server::start(), "default/b");
+    objects.printed(&["put", "b", "k", r#"{"name_s":"Ann"}"#, "--content-type", "application/json"]);
+    reach(&objects, "*:*", "k");
+    assert!(mistake(&objects, "-name:Ann")["message"].as_str().unwrap().ends_with("did you mean 'name_s'?"));
+    let refused = objects.ombak(&["search", "query", "i", "name:Ann"]);
+    assert!(!refused.status.success() && text(&refused.stderr).contains("'name_s'?"), "{refused:?}");
+    for (request, ending) in [
+        ("name:Ann", "the field 'name' is not indexed: did you mean 'name_register'?"),
+        ("name_regster:Ann", "'name_register'?"),
+        ("-nme:Ann", "'name_register'?"),
+        ("home.city:Ubud", "'home_map.city_register'?"),
+        ("key:Ann", "'_yz_rk'?"),
+        ("age:31", "'age_i' for an integer"),
+        ("Ann&default_field=name", "'name_register'?"),
+        ("&filter=ok:on", "'ok_flag'?"),
+        ("&facet=ok", "'ok_flag'?"),
+    ] {
+        let warning = &search(&server, &format!("{request}&solr=true"))["warnings"][0];
+        assert_eq!(warning["code"], "unknown_field", "{request}");
+        assert!(warning["message"].as_str().unwrap().ends_with(ending), "{request}: {warning}");
+    }
     // The schema indexes these fields, so the results are correct.
     for (request, ending) in [
         ("Name_set:(Ann Bo)", "no indexed object has the field 'Name_set': did you mean 'name_register'?"),
+        ("-nme:Ann", "no indexed map has a value named 'nme': did you mean 'name'?"),
         ("zip_register:1", "no indexed object has the field 'zip_register'"),
         ("&sort=scor_counter+desc", "'score_counter'?"),
     ] {
@@ -121,7 +137,7 @@ fn unknown_fields_are_reported_with_the_nearest_name() {
     }
     let many: String = (0..30).map(|number| format!("f{number}_s:x ")).collect();
     assert_eq!(search(&server, &many)["warnings"].as_array().unwrap().len(), 10);
-    assert_eq!(search(&server, &format!("{many} -zip:1"))["status"], 422);
+    assert_eq!(search(&server, &format!("{many} -zip_map:1"))["status"], 422);
 }
 
 #[test]
@@ -165,8 +181,6 @@ fn only_misleading_syntax_is_refused() {
     }
     assert_eq!(mistake(&server, "&filter=name_register:[10+TO+30]")["code"], "string_range");
     assert_eq!(get(&server, "/search/query/i?wt=json&q=-kind:a")["response"]["numFound"], 3);
-    let refused = server.ombak(&["search", "query", "i", "name:Ann"]);
-    assert!(!refused.status.success() && text(&refused.stderr).contains("'name_register'?"), "{refused:?}");
 }
 
 #[test]

@@ -22,6 +22,7 @@ pub(super) fn schemas() -> Named {
     let resources = all(figures.into_iter().map(|name| (name, or_null(count()))).collect());
     let status = json!({
         "version": text(), "node": text(), "user": or_null(text()), "ready": of_type("boolean"),
+        "granted_buckets": described("The first 100 buckets that the user's grants name.", list(object(json!({ "type": text(), "bucket": text() }), &[]))),
         "checks": list(object(json!({ "name": text(), "problem": or_null(text()) }), &[])),
         "notices": list(object(json!({ "name": text(), "text": text(), "problem": or_null(text()) }), &[])),
         "resources": described("Resource usage. A value is null if the operating system or the store does not report \
@@ -42,6 +43,7 @@ pub(super) fn schemas() -> Named {
     let result = extended(&result, json!({ "object": schema("Item") }), &["object"]);
     let problem = json!({
         "title": text(), "status": count(), "code": { "enum": codes }, "detail": text(),
+        "outcome": described("What is known about the write and its earlier attempts.", json!({ "enum": ["refused", "unknown", "applied", "key_used"] })),
         "condition": described("The position in `require` of the first condition that failed, from 0.", count()),
         "entry": described("The position in `writes` of the write that made a transaction fail, from 0.", count()),
     });
@@ -64,10 +66,15 @@ pub(super) fn schemas() -> Named {
             described("The result of one write. `status` is 204 on success, or the HTTP status of the error.", result),
         ),
         ("Results", all(json!({ "results": list(schema("WriteResult")) }))),
-        ("Fields", all(json!({ "fields": list(field), "next": or_null(schema("FieldName")), "context": context() }))),
+        (
+            "Fields",
+            all(
+                json!({ "fields": list(any_of([field, schema("DocumentName")])), "next": or_null(text()), "context": context() }),
+            ),
+        ),
         ("Members", all(json!({ "members": list(bytes()), "next": next(), "context": context() }))),
         ("Member", all(json!({ "member": bytes(), "context": context() }))),
         ("Count", all(json!({ "count": count() }))),
-        ("Problem", object(problem, &["condition", "entry"])),
+        ("Problem", object(problem, &["outcome", "condition", "entry"])),
     ]
 }

@@ -8,6 +8,7 @@
 //! - Generators overlook `if`, `not`, `propertyNames` and `unevaluatedProperties`. These say what their types cannot.
 
 mod answers;
+mod documents;
 mod forms;
 mod requests;
 mod search;
@@ -21,8 +22,15 @@ pub(super) use self::values::PLAIN;
 
 /// A batch may have `items_max` items.
 pub(super) fn schemas(items_max: usize) -> Json {
-    [values::schemas(), answers::schemas(), search::schemas(), top::schemas(), requests::schemas(items_max)]
-        .into_iter()
-        .flatten()
-        .collect()
+    [
+        values::schemas(),
+        documents::schemas(),
+        answers::schemas(),
+        search::schemas(),
+        top::schemas(),
+        requests::schemas(items_max),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }

@@ -2,6 +2,7 @@
 
 use serde_json::{Value as Json, json};
 
+use super::documents;
 use super::forms::{
     Named, all, any_of, described, extended, fields, list, object, of_type, one_or_list, or_null, schema, some_of,
     tuple, union_of,
@@ -85,7 +86,7 @@ fn with_context(body: &Json) -> Json {
 }
 
 fn condition_list() -> Json {
-    json!({ "type": "array", "items": schema("Condition"), "maxItems": CONDITIONS_MAX })
+    json!({ "type": "array", "items": any_of(["Condition", "DocumentCondition"].map(schema)), "maxItems": CONDITIONS_MAX })
 }
 
 fn conditional(body: &Json) -> Json {
@@ -129,11 +130,14 @@ fn operations() -> Named {
 }
 
 fn bodies() -> Named {
-    let mut update =
-        any_of(["MapUpdate", "SetUpdate", "IncrementUpdate", "DecrementUpdate", "Integer", "Step"].map(schema));
+    let mut update = any_of(
+        ["MapUpdate", "DocumentUpdate", "SetUpdate", "IncrementUpdate", "DecrementUpdate", "Integer", "Step"]
+            .map(schema),
+    );
     update["examples"] = json!([{ "update": { "visits_counter": 1, "likes_set": { "add": ["surf"] } } }]);
     vec![
         ("MapUpdate", with_context(&conditional(&map()))),
+        ("DocumentUpdate", with_context(&conditional(&documents::update()))),
         ("SetUpdate", with_context(&conditional(&set()))),
         ("IncrementUpdate", with_context(&conditional(&counter("increment")))),
         ("DecrementUpdate", with_context(&conditional(&counter("decrement")))),
@@ -157,6 +161,7 @@ fn batches(items_max: usize) -> Named {
     let writes = vec![
         ("PutWrite", write(put())),
         ("MapWrite", write(conditional(&map()))),
+        ("DocumentWrite", write(conditional(&documents::update()))),
         ("SetWrite", write(conditional(&set()))),
         ("IncrementWrite", write(conditional(&counter("increment")))),
         ("DecrementWrite", write(conditional(&counter("decrement")))),

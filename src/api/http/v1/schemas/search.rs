@@ -2,17 +2,18 @@
 
 use serde_json::json;
 
-use super::forms::{Named, all, any_of, described, list, object, of_type, or_null, schema, some_of};
+use super::forms::{Named, all, described, list, object, of_type, or_null, schema, some_of};
 
 pub(super) fn schemas() -> Named {
     let (bytes, text) = (|| schema("Bytes"), || of_type("string"));
     let count = || json!({ "type": "integer", "minimum": 0 });
-    let missing = described("The number of objects that could not be indexed, in the whole index.", count());
-    let incomplete = described("The number of objects that are only partly indexed, in the whole index.", count());
+    let missing = described("The number of objects that could not be indexed, in the index or in `bucket`.", count());
+    let incomplete =
+        described("The number of objects that are only partly indexed, in the index or in `bucket`.", count());
     let hit = json!({
         "type": bytes(), "bucket": bytes(), "key": bytes(), "score": of_type("number"), "fields": of_type("object"),
     });
-    let value = any_of([text(), of_type("number"), of_type("boolean")]);
+    let value = schema("DocumentValue");
     let facets = json!({ "type": "object", "additionalProperties": list(schema("FacetCount")) });
     let page = json!({
         "total": count(), "missing": missing, "incomplete": incomplete,

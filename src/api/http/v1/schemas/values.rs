@@ -2,6 +2,7 @@
 
 use serde_json::{Value as Json, json};
 
+use super::documents;
 use super::forms::{
     Named, all, any_of, described, extended, fields, list, object, of_type, or_null, schema, some_of, tuple, union_of,
 };
@@ -79,7 +80,7 @@ fn of_data_type(data_type: DataType) -> ([&'static str; 3], Json) {
         DataType::Set => (["SetObject", "SetItem", "SetValue"], list(schema("Bytes"))),
         DataType::GSet => (["GsetObject", "GsetItem", "GsetValue"], list(schema("Bytes"))),
         DataType::Hll => (["HllObject", "HllItem", "HllValue"], schema("Integer")),
-        DataType::Map => (["MapObject", "MapItem", "MapValue"], schema("Map")),
+        DataType::Map => (["MapObject", "MapItem", "MapValue"], documents::map_value()),
     }
 }
 
@@ -116,7 +117,8 @@ fn objects() -> Named {
     let changes = items.iter().map(|(name, item)| (&*name.replace("Item", "Change").leak(), changed(item)));
     let changes = changes.chain([("KeyChange", changed(&all(json!({ "key": schema("Bytes") }))))]).collect();
     let changes = union_of("Change", "A key that may have changed. Includes the object if `values=true`.", changes);
-    let objects = whole.into_iter().map(|(name, _, object)| (name, object)).collect();
+    let with_tag = |object: &Json| extended(object, json!({ "etag": of_type("string") }), &["etag"]);
+    let objects = whole.iter().map(|(name, _, object)| (*name, with_tag(object))).collect();
     let types = [&DataType::ALL.map(DataType::name)[..], &[PLAIN]].concat();
     let written = "The object after a write. `type` is null if the object has expired or was deleted.";
     let states = vec![
@@ -144,5 +146,6 @@ fn parts() -> Named {
         let ([.., name], value) = of_data_type(data_type);
         parts.push((name, typed(data_type.name(), "value", value)));
     }
+    parts.push(("DocumentPart", documents::part()));
     union_of("FieldValue", "The value of one map field, or of the whole object.", parts)
 }

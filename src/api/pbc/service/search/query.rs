@@ -29,8 +29,9 @@ pub(in crate::api::pbc::service) async fn query(
         return Err(PbcRefusal::MissingQuery);
     }
     let index = required(request.index.clone());
-    let answered =
-        async { search.query(&index, &parameters(request)?, Dialect::Solr, reply_bytes_max, receipt, write).await };
+    let answered = async {
+        search.query(&index, &parameters(request)?, (Dialect::Solr, None), reply_bytes_max, receipt, write).await
+    };
     let (payload, ()) = answered.await.map_err(|error| SearchTask::Query.failed(&index, error))?;
     Ok(query_reply(payload))
 }

@@ -50,7 +50,7 @@ impl Resource for Query {
         let answered = self.search.query(
             &self.index,
             &parameters,
-            Dialect::Solr,
+            (Dialect::Solr, None),
             ask.api.service.reply_size_bytes_max,
             ask.receipt,
             word,

@@ -7,15 +7,13 @@ use std::iter::from_fn;
 use serde::de::IgnoredAny;
 use serde_json::Deserializer;
 
-use super::error::{Fault, OperationError};
-
 /// The text of one valid JSON value, without white space around it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Raw<'a>(&'a str);
 
 impl<'a> Raw<'a> {
-    pub(crate) fn new(text: &'a str) -> Result<Self, OperationError> {
-        serde_json::from_str::<IgnoredAny>(text).map_err(|error| Fault::Syntax(error.to_string()))?;
+    pub(crate) fn new(text: &'a str) -> serde_json::Result<Self> {
+        serde_json::from_str::<IgnoredAny>(text)?;
         Ok(Self(text.trim_ascii()))
     }
 

@@ -1,10 +1,15 @@
-//! Compares decimal numbers of any length exactly.
+//! Compares and adds decimal numbers of any length exactly.
 
 use std::cmp::Ordering;
 
+/// The limit on the digits of a new number, on each side of its decimal point. Every finite double fits.
+pub(crate) const DIGITS_MAX: usize = 400;
+/// Keys have four digits for the exponent.
+const KEY_BIAS: i128 = 5000;
+
 /// A number such as `-12.50` or `1e21`.
 #[derive(Clone, Copy)]
-pub(super) struct Decimal<'a> {
+pub(crate) struct Decimal<'a> {
     /// -1, 0 or 1.
     sign: i8,
     /// The digits from the first to the last one that is not zero. They may include the decimal point.
@@ -15,7 +20,7 @@ pub(super) struct Decimal<'a> {
 
 impl<'a> Decimal<'a> {
     /// Accepts JSON's numbers, and also leading zeros.
-    pub(super) fn parse(text: &'a [u8]) -> Option<Self> {
+    pub(crate) fn parse(text: &'a [u8]) -> Option<Self> {
         let unsigned = text.strip_prefix(b"-").unwrap_or(text);
         let (mantissa, power) = match unsigned.iter().position(|byte| matches!(byte, b'e' | b'E')) {
             Some(at) => (&unsigned[..at], str::from_utf8(&unsigned[at + 1..]).ok()?.parse::<i64>().ok()?),
@@ -35,14 +40,68 @@ impl<'a> Decimal<'a> {
         Some(Self { sign: if unsigned.len() < text.len() { -1 } else { 1 }, digits: &mantissa[first..=last], exponent })
     }
 
-    pub(super) fn compare(self, other: Self) -> Ordering {
+    /// Like [`parse`](Self::parse), within the [limit](DIGITS_MAX).
+    pub(crate) fn parse_limited(text: &'a [u8]) -> Option<Self> {
+        let max = DIGITS_MAX as i128;
+        let number = Self::parse(text).filter(|_| text.len() <= 3 * DIGITS_MAX)?;
+        (number.exponent <= max && number.places().all(|(place, _)| place >= -max)).then_some(number)
+    }
+
+    /// The sum of two numbers, with as many decimals as the longer fraction. Time and memory grow with the exponents.
+    pub(crate) fn add(a: &[u8], b: &[u8]) -> String {
+        let decimals = |text: &[u8]| match text.iter().rposition(|byte| !byte.is_ascii_digit()) {
+            Some(at) if text[at] == b'.' => text.len() - at - 1,
+            _ => 0,
+        };
+        let lowest = -(decimals(a).max(decimals(b)) as i128);
+        let [a, b] = [a, b].map(|text| Decimal::parse(text).unwrap_or(Decimal { sign: 0, digits: &[], exponent: 0 }));
+        let places = || a.places().chain(b.places());
+        let lowest = places().map(|(place, _)| place).fold(lowest, i128::min);
+        let sign = if a.compare(Decimal { sign: -b.sign, ..b }).is_lt() { -1 } else { 1 };
+        let mut digits = vec![0_i8; (a.exponent.max(b.exponent).max(0) + 1 - lowest) as usize];
+        places().for_each(|(place, digit)| digits[(place - lowest) as usize] += sign * digit);
+        let mut carry = 0;
+        for digit in &mut digits {
+            (carry, *digit) = ((*digit + carry).div_euclid(10), (*digit + carry).rem_euclid(10));
+        }
+        let (fraction, whole) = digits.split_at(lowest.unsigned_abs() as usize);
+        let whole = &whole[..=whole.iter().rposition(|digit| *digit != 0).unwrap_or(0)];
+        let text = |digits: &[i8]| String::from_iter(digits.iter().rev().map(|digit| char::from(b'0' + *digit as u8)));
+        [if sign < 0 { "-" } else { "" }, &text(whole), if fraction.is_empty() { "" } else { "." }, &text(fraction)]
+            .concat()
+    }
+
+    /// A text that sorts as the number does.
+    pub(crate) fn key(self) -> String {
+        let mut magnitude = format!("{:04}", (self.exponent + KEY_BIAS).clamp(0, 2 * KEY_BIAS - 1));
+        magnitude.extend(self.digits.iter().filter(|byte| **byte != b'.').map(|digit| char::from(*digit)));
+        match self.sign {
+            0 => "1".to_owned(),
+            1 => format!("2{magnitude}"),
+            _ => format!("0{}~", complement(&magnitude)),
+        }
+    }
+
+    /// The number that has this [key](Self::key).
+    pub(crate) fn of_key(key: &str) -> Option<String> {
+        let (sign, magnitude) = match key.split_at_checked(1)? {
+            ("1", _) => return Some("0".to_owned()),
+            ("2", magnitude) => ("", magnitude.to_owned()),
+            (_, inverted) => ("-", complement(inverted.strip_suffix('~')?)),
+        };
+        let (exponent, digits) = magnitude.split_at_checked(4)?;
+        let exponent = i128::from(exponent.parse::<u16>().ok()?) - KEY_BIAS;
+        Some(Self::add(format!("{sign}0.{digits}e{exponent}").as_bytes(), b"0"))
+    }
+
+    pub(crate) fn compare(self, other: Self) -> Ordering {
         let digits = |number: Self| number.digits.iter().filter(|byte| **byte != b'.');
         let magnitude = self.exponent.cmp(&other.exponent).then_with(|| digits(self).cmp(digits(other)));
         self.sign.cmp(&other.sign).then(if self.sign < 0 { magnitude.reverse() } else { magnitude })
     }
 
     /// Adds an integer, and compares the sum. Large exponents cost no extra time.
-    pub(super) fn compare_sum(self, addend: i128, other: Self) -> Ordering {
+    pub(crate) fn compare_sum(self, addend: i128, other: Self) -> Ordering {
         let digits = addend.unsigned_abs().to_string();
         let addend = Decimal { sign: addend.signum() as i8, digits: digits.as_bytes(), exponent: digits.len() as i128 };
         let mut terms = [self, addend, Self { sign: -other.sign, ..other }].map(|term| term.places().peekable());
@@ -63,6 +122,11 @@ impl<'a> Decimal<'a> {
         let digits = self.digits.iter().filter(|byte| **byte != b'.');
         (1..).zip(digits).map(move |(at, digit)| (self.exponent - at, self.sign * (digit - b'0') as i8))
     }
+}
+
+/// Replaces each digit with its distance from 9.
+fn complement(digits: &str) -> String {
+    digits.chars().filter_map(|digit| char::from_digit(9 - digit.to_digit(10)?, 10)).collect()
 }
 
 #[cfg(test)]
