@@ -13,13 +13,13 @@ check() { # patterns command...
 }
 
 from_npm() { # program argument...
-    npm install --silent --prefix "$tools" eslint@9 @eslint/js@9 globals@16 typescript@5 typescript-eslint@8 @types/node@20
+    npm install --silent --prefix "$tools" eslint@9 @eslint/js@9 globals@16 typescript@5 typescript-eslint@8 @types/node@20 undici@6
     cp .ci/eslint.config.cjs "$tools"
     "$tools/node_modules/.bin/$1" "${@:2}"
 }
 
 [ -x "$tools/bin/pip" ] || python3 -m venv "$tools"
-"$tools/bin/pip" install -q --disable-pip-version-check mypy==2.5.0 ruff==0.17.8 httpx==0.29.0
+"$tools/bin/pip" install -q --disable-pip-version-check mypy==2.5.0 ruff==0.17.8 httpx==0.29.0 httptools
 check '*.sh .ci/run' shellcheck --external-sources
 check '*.py' "$tools/bin/ruff" check --no-cache
 check '*.py :!tests' "$tools/bin/mypy" --strict --cache-dir "$tools/mypy"
@@ -27,4 +27,6 @@ check '*.js *.mjs *.cjs clients/*.ts examples/*.mts' from_npm eslint --config "$
 check '*.js *.mjs *.cjs :!tests :!.ci/eslint.config.cjs' from_npm tsc --allowJs --checkJs --strict --noEmit --skipLibCheck \
     --module nodenext --typeRoots "$tools/node_modules/@types"
 # tests/suites/libraries checks the types of the examples, against the installed package.
-from_npm tsc --project clients/typescript --noEmit
+rm -rf "$tools/library"
+cp -r clients/typescript "$tools/library"
+from_npm tsc --project "$tools/library" --noEmit

@@ -2,23 +2,28 @@
 
 import { Bucket } from "./bucket.js";
 import { type Item, type PlainObject, isJson, origins, sources } from "./items.js";
-import { type Changes, type Contents, type Fields, Increment, type SetChange } from "./values.js";
-import { assigns, deadline, encodeMap, encodeSetChange, encodeUpdate } from "./values.js";
+import type { Changes, Contents, Fields } from "./shapes.js";
+import { Items, Operation, encode } from "./values.js";
 import * as wire from "./wire.js";
-import type { Body } from "./wire.js";
 import { Write, type WriteOptions } from "./writes.js";
 
 type Term = string | number | bigint;
 
+function onlyIncrements(change: unknown): boolean {
+  if (change instanceof Operation) return "increment" in change.operands;
+  return wire.isPlainObject(change) && Object.values(change).every(onlyIncrements);
+}
+
 abstract class DataTypes<T, C> extends Bucket<Item<T>> {
-  /** @internal */
-  protected abstract encode(change: C, options: WriteOptions): Body;
+  /** @internal Returns members of the request's JSON. */
+  protected abstract encode(change: C): string;
 
   prepareUpdate(key: string, change: C, options: WriteOptions = {}): Write {
-    return new Write(this.place, "POST", key, this.encode(change, options), options);
+    const commutes = onlyIncrements(change);
+    return new Write({ place: this.place, method: "POST", key, change: this.encode(change), commutes }, options);
   }
 
-  /** Applies a change, and creates the object if it is missing. In a map, fields that you do not name are kept. */
+  /** Applies a change, and creates the object if it is missing. In a map, values that you do not name are kept. */
   async update(key: string, change: C, options?: WriteOptions): Promise<void> {
     await this.send(this.prepareUpdate(key, change, options));
   }
@@ -29,64 +34,66 @@ abstract class DataTypes<T, C> extends Bucket<Item<T>> {
   }
 }
 
-/** A bucket of maps. A change is a new value, `increment`, `add`, `remove` or `unset`, also inside nested objects. */
+export interface MapPutOptions extends WriteOptions {
+  /** Replaces whatever other clients have stored. */
+  overwrite?: boolean;
+}
+
+/** A bucket of maps. A change is a new value or an operation such as `increment`, also inside nested objects. */
 export class Maps<T = Fields> extends DataTypes<T, Changes<T>> {
   /** @internal */
   protected readonly types = ["map"];
-  /** @internal */
-  protected override readonly deadlineSuffix = "_register";
 
   /** @internal */
-  protected encode(changes: Changes<T>, { context }: WriteOptions): Body {
+  protected encode(changes: Changes<T>): string {
     if (sources.has(changes) || origins.has(changes)) {
-      throw new TypeError("update() takes only the changed fields: to store a map that you have read, use put()");
+      throw new TypeError("update() takes only the changed values: to store a map that you have read, use put()");
     }
-    if (context && assigns(changes)) {
-      throw new TypeError("an update with a context cannot assign values: leave it out, or require unchanged(item)");
-    }
-    return encodeUpdate(changes);
+    return `"update":${encode(changes)}`;
   }
 
-  preparePut(key: string, value: Contents<T>, options: WriteOptions = {}): Write {
+  preparePut(key: string, value: Contents<T>, { overwrite, ...options }: MapPutOptions = {}): Write {
     if (origins.has(value)) throw new TypeError("put() takes the item's value, not the item");
-    const read = sources.get(value);
-    const { context = read && origins.get(read) === this.place.path("keys", key) ? read : undefined } = options;
-    const source = typeof context === "object" ? context : read;
-    const body = { value: encodeMap(value, source?.raw.value ?? {}) };
-    return new Write(this.place, "PUT", key, body, { ...options, context });
+    const read = overwrite ? undefined : sources.get(value);
+    const { context = read && origins.get(read) === this.place.keyPath(key) ? read : undefined } = options;
+    const onlyCreates = context === undefined && !overwrite && ![options.require ?? []].flat().some((it) => it.tag);
+    const advice = "a put without a context only creates: pass the item that you read as context, or overwrite: true";
+    const parts = { place: this.place, method: "PUT", key, change: `"value":${encode(value)}` };
+    return new Write(onlyCreates ? { ...parts, advice } : parts, { ...options, context: onlyCreates ? null : context });
   }
 
   /**
-   * Replaces the whole map. With `context`, it throws ConditionFailed if the map has changed since that read. If
-   * `value` was read from this key, that read is the default context. Without any context, the put overwrites the
-   * changes of other clients.
+   * Creates a map, or replaces the map that `context` was read from. Otherwise it throws ConditionFailed. If `value`
+   * was read from this key, that read is the default context.
    */
-  async put(key: string, value: Contents<T>, options?: WriteOptions): Promise<void> {
+  async put(key: string, value: Contents<T>, options?: MapPutOptions): Promise<void> {
     await this.send(this.preparePut(key, value, options));
   }
 }
 
 /** A bucket of counters. */
-export class Counters extends DataTypes<number | bigint, Increment> {
+export class Counters extends DataTypes<number | bigint, Operation<"number">> {
   /** @internal */
   protected readonly types = ["counter"];
 
   /** @internal */
-  protected encode(change: Increment): Body {
-    if (!(change instanceof Increment)) throw new TypeError("a counter takes increment()");
-    return { increment: change.amount };
+  protected encode(change: Operation<"number">): string {
+    if (!(change instanceof Operation && onlyIncrements(change))) throw new TypeError("a counter takes increment()");
+    return encode(change.operands).slice(1, -1);
   }
 }
 
 /** A bucket of sets, or of grow-only sets. */
-export class Sets extends DataTypes<Set<string>, SetChange> {
+export class Sets extends DataTypes<Set<string>, Items> {
   /** @internal */
   protected readonly types = ["set", "gset"];
 
   /** @internal */
-  protected encode(change: SetChange): Body {
-    const { add, remove } = encodeSetChange(change);
-    return remove.length > 0 ? { add, remove } : { add };
+  protected encode(change: Items): string {
+    if (!(change instanceof Items)) throw new TypeError("a set takes add() or remove()");
+    // The server applies the verbs in their order, and `remove` has already dropped earlier additions.
+    const verbs = Object.entries<string[]>(change.operands).sort(([one], [other]) => other.localeCompare(one));
+    return verbs.map(([verb, members]) => `"${verb}":${JSON.stringify(members.map(wire.fromName))}`).join(",");
   }
 }
 
@@ -110,19 +117,22 @@ export class Objects<T = unknown> extends Bucket<PlainObject<T>> {
     const { contentType = defaultType, meta = seen?.meta ?? {}, indexes = seen?.indexes ?? {}, ...rest } = options;
     const isText = typeof value === "string" && !isJson(contentType);
     const body = {
-      value: wire.fromBytes(isBytes ? value : wire.textBytes(isText ? value : wire.stringify(value))),
+      value: wire.fromBytes(isBytes ? value : wire.textBytes(isText ? value : encode(value, true))),
       content_type: contentType,
-      meta: Object.entries(meta).map(([name, it]) => [name, it instanceof Date ? deadline(it) : it].map(wire.fromName)),
+      meta: Object.entries(meta).map(([name, it]) =>
+        [name, it instanceof Date ? wire.fromTime(it) : it].map(wire.fromName),
+      ),
       indexes: Object.entries(indexes).flatMap(([name, terms]) =>
         [terms ?? []].flat().map((term) => [name, wire.fromName(String(term))]),
       ),
     };
-    return new Write(this.place, "PUT", key, body, rest);
+    return new Write({ place: this.place, method: "PUT", key, change: JSON.stringify(body).slice(1, -1) }, rest);
   }
 
   /**
    * Stores bytes as they are, and other values as JSON. A string is stored as text if `contentType` says so. The
    * value replaces the siblings that `context` has seen, and by default keeps the first one's `meta` and `indexes`.
+   * If the bucket keeps no siblings, an outdated context throws ConditionFailed.
    */
   async put(key: string, value: T, options?: PutOptions): Promise<void> {
     await this.send(this.preparePut(key, value, options));

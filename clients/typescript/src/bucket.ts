@@ -1,16 +1,21 @@
 // What every kind of bucket can do.
 
-import { FeedGap, NotApplied, Unavailable } from "./errors.js";
+import { FeedGap, NotApplied, OmbakError, Unavailable } from "./errors.js";
 import { events } from "./events.js";
 import { type Item, decodeItem } from "./items.js";
-import { Outcome, type Reply, type Session, bodyOf, problem } from "./session.js";
+import { Outcome, type Session, problem } from "./session.js";
+import { holdConnection, sleep } from "./transport.js";
+import { encode } from "./values.js";
 import * as wire from "./wire.js";
 import type { Body, Place } from "./wire.js";
 import { BATCH_ITEMS_MAX, Write, type WriteOptions, checkOptions, sendWrite } from "./writes.js";
 
 const PAGE = { limit: BATCH_ITEMS_MAX };
-const WITH_ITEMS = { ...PAGE, values: true, etags: true };
-const POLL_MS = 10_000;
+const WITH_ITEMS = { ...PAGE, values: true, etags: true, document: true };
+const READ = "?etags=true&document=true";
+const LONG_POLL_MS = 10_000;
+/** The pause between the requests of a watch or feed that may not hold a connection. */
+const POLL_PAUSE_MS = 1000;
 /** An idle watch receives a comment every five seconds. */
 const WATCH_SILENCE_MS = 20_000;
 
@@ -39,15 +44,11 @@ export interface ChangesOptions {
 export async function readItem(session: Session, place: Place, key: string, listed?: Body): Promise<Item | null> {
   if (listed && !listed.too_large && !listed.error) return decodeItem(place, key, listed);
   try {
-    return itemOf(place, key, await session.send({ method: "GET", target: place.path("keys", key) }));
+    return decodeItem(place, key, await session.read(place.keyPath(key) + READ, "type"));
   } catch (error) {
     if (error instanceof NotApplied && error.code === "not_found") return null;
     throw error;
   }
-}
-
-function itemOf(place: Place, key: string, reply: Reply): Item | null {
-  return decodeItem(place, key, { ...bodyOf(reply), etag: reply.headers.get("ETag") });
 }
 
 export abstract class Bucket<T extends Item> {
@@ -56,8 +57,6 @@ export abstract class Bucket<T extends Item> {
   protected readonly place: Place;
   /** @internal */
   protected abstract readonly types: string[];
-  /** @internal */
-  protected readonly deadlineSuffix: string = "";
 
   /** @internal */
   constructor(session: Session, place: Place) {
@@ -78,7 +77,12 @@ export abstract class Bucket<T extends Item> {
 
   /** @internal */
   protected async sendAndRead(write: Write): Promise<T | null> {
-    return itemOf(this.place, write.parts.key, await sendWrite(this.#session, write, true)) as T | null;
+    const body = await sendWrite(this.#session, write, true);
+    if (!body.replayed) return await this.#read(write.parts.key, body);
+    throw new OmbakError(
+      "an earlier attempt has applied the write, but its result was lost: read the object instead",
+      "applied",
+    );
   }
 
   /** Returns null if the object does not exist. */
@@ -89,12 +93,18 @@ export abstract class Bucket<T extends Item> {
   /** Returns a result for each key. `atomic` reads them as one snapshot, which needs the embedded store. */
   async getMany(keys: readonly string[], { atomic = false, ...unknown } = {}): Promise<(T | null)[]> {
     checkOptions(unknown);
-    const items = [];
-    const step = atomic ? keys.length : BATCH_ITEMS_MAX;
-    for (let start = 0; start < keys.length; start += step) {
-      const chunk = keys.slice(start, start + step);
-      const body = { keys: chunk.map(wire.fromName), atomic };
-      const { objects } = await this.#session.read(`${this.place.path("get")}?etags=true`, { method: "POST", body });
+    const items: (T | null)[] = [];
+    for (let step = atomic ? keys.length : BATCH_ITEMS_MAX; items.length < keys.length;) {
+      const chunk = keys.slice(items.length, items.length + step);
+      const body = JSON.stringify({ keys: chunk.map(wire.fromName), atomic });
+      let objects: Body[];
+      try {
+        ({ objects } = await this.#session.read(this.place.path("get") + READ, "objects", { method: "POST", body }));
+      } catch (error) {
+        if (atomic || (error as OmbakError).code !== "too_large" || chunk.length === 1) throw error;
+        step = chunk.length >> 1;
+        continue;
+      }
       for (const [at, key] of chunk.entries()) {
         const listed = objects[at];
         if (atomic && (listed.too_large || listed.error)) {
@@ -108,7 +118,7 @@ export abstract class Bucket<T extends Item> {
 
   async *#pages(path: string, parameters: Body): AsyncGenerator<Body, void> {
     for (let after; ;) {
-      const page: Body = await this.#session.read(path + wire.query({ ...parameters, after }));
+      const page: Body = await this.#session.read(path + wire.query({ ...parameters, after }), "next");
       yield page;
       if (page.next === null) return;
       after = wire.toName(page.next);
@@ -142,19 +152,44 @@ export abstract class Bucket<T extends Item> {
   /** Yields the object's state now, after changes, and after each reconnect. It may skip intermediate states. */
   async *watch(key: string, { signal, ...unknown }: { signal?: AbortSignal } = {}): AsyncGenerator<T | null, void> {
     checkOptions(unknown);
-    const request = { method: "GET", target: this.place.path("keys", key, "watch"), streams: true, signal };
+    const target = `${this.place.keyPath(key)}/watch?document=true`;
+    let polled: string | null | undefined;
     for (let hasConnected = false; ;) {
+      const release = await holdConnection();
       try {
-        const { stream } = await this.#session.send(request);
+        if (!release) {
+          const item = await this.#read(key);
+          hasConnected = true;
+          if (polled !== (polled = item && item.context + item.raw.expires_at)) yield item;
+          await sleep(POLL_PAUSE_MS, signal);
+          continue;
+        }
+        const { stream } = await this.#session.read(target, "type", { streams: true, signal });
         hasConnected = true;
-        for await (const { name, data } of events(stream!, WATCH_SILENCE_MS, signal)) {
+        polled = undefined;
+        for await (const { name, data } of events(stream, WATCH_SILENCE_MS, signal)) {
           if (name === "error") throw problem(wire.parse(data) as Body);
           if (name === "state") yield await this.#read(key, wire.parse(data) as Body);
         }
       } catch (error) {
         if (!(error instanceof Unavailable && hasConnected)) throw error;
         await this.#session.pause(error, signal);
+      } finally {
+        release?.();
       }
+    }
+  }
+
+  /** Reads a page of the feed. With `waits`, it first waits for a change, or for a while. */
+  async #feedPage(parameters: Body, waits: boolean, signal?: AbortSignal): Promise<Body> {
+    const release = waits ? await holdConnection() : undefined;
+    try {
+      if (waits && !release) await sleep(POLL_PAUSE_MS, signal);
+      const waitMs = release && LONG_POLL_MS;
+      const target = this.place.path("changes") + wire.query({ ...WITH_ITEMS, ...parameters, wait_ms: waitMs });
+      return await this.#session.read(target, "next", { waitMs, signal });
+    } finally {
+      release?.();
     }
   }
 
@@ -163,12 +198,11 @@ export abstract class Bucket<T extends Item> {
     const { since: first, prefix, follow = true, onGap, onToken, signal, ...unknown } = options;
     checkOptions(unknown);
     let since = first;
-    let waitMs = 0;
+    let waits = false;
     for (let hasConnected = false; ;) {
       let page: Body;
       try {
-        const parameters = wire.query({ ...WITH_ITEMS, since, prefix, wait_ms: waitMs || undefined });
-        page = await this.#session.read(this.place.path("changes") + parameters, { waitMs, signal });
+        page = await this.#feedPage({ since, prefix }, waits, signal);
         hasConnected = true;
         for (const listed of page.changes) {
           const key = wire.toName(listed.key);
@@ -180,7 +214,7 @@ export abstract class Bucket<T extends Item> {
           if (!onGap) throw new FeedGap(error.message, error.code);
           await onGap();
           since = undefined;
-          waitMs = 0;
+          waits = false;
         } else if (error instanceof Unavailable && hasConnected && follow) {
           await this.#session.pause(error, signal);
         } else {
@@ -191,12 +225,12 @@ export abstract class Bucket<T extends Item> {
       since = page.next;
       await onToken?.(page.next);
       if (!page.more && !follow) return;
-      waitMs = page.more ? 0 : POLL_MS;
+      waits = !page.more;
     }
   }
 
   prepareDelete(key: string, options: WriteOptions = {}): Write {
-    return new Write(this.place, "DELETE", key, {}, options);
+    return new Write({ place: this.place, method: "DELETE", key }, options);
   }
 
   /** Deletes the object. With `context`, data that was written after that read stays, and fails a transaction. */
@@ -206,15 +240,12 @@ export abstract class Bucket<T extends Item> {
 
   /** Makes a transaction depend on an object that it does not write. */
   prepareCheck(key: string, options: Required<Pick<WriteOptions, "require">>): Write {
-    return new Write(this.place, null, key, {}, options);
+    return new Write({ place: this.place, method: null, key }, options);
   }
 
   /** Returns the bucket's properties. */
   async properties(): Promise<Record<string, unknown>> {
-    const { props } = await this.#session.read(this.place.path("props"));
-    if (props.expire_at_field)
-      props.expire_at_field = props.expire_at_field.replace(RegExp(`${this.deadlineSuffix}$`), "");
-    return props;
+    return (await this.#session.read(`${this.place.path("props")}?document=true`, "props")).props;
   }
 
   /**
@@ -222,10 +253,8 @@ export abstract class Bucket<T extends Item> {
    * duration is a string such as "1h", or a number of milliseconds.
    */
   async configure(properties: Record<string, unknown>): Promise<void> {
-    const props = { ...properties };
-    const name = String(props.expire_at_field ?? "");
-    if (name && !name.endsWith(this.deadlineSuffix)) props.expire_at_field = name + this.deadlineSuffix;
-    const target = this.place.path("props");
-    await this.#session.send({ method: "PATCH", target, body: { props }, outcome: new Outcome() });
+    const target = `${this.place.path("props")}?document=true`;
+    const body = encode({ props: properties }, true);
+    await this.#session.send({ method: "PATCH", target, body, outcome: new Outcome() });
   }
 }

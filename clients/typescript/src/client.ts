@@ -5,7 +5,9 @@ import { Counters, Maps, Objects, Sets } from "./bucket-kinds.js";
 import { OmbakError } from "./errors.js";
 import type { Item } from "./items.js";
 import { type ClientOptions, Outcome, Session } from "./session.js";
-import type { Fields } from "./values.js";
+import type { Fields, Value } from "./shapes.js";
+import { type Transport, withFetch } from "./transport.js";
+import { decode } from "./values.js";
 import * as wire from "./wire.js";
 import { type Body, Place } from "./wire.js";
 import { type Write, checkOptions, sendBatch, sendTransaction } from "./writes.js";
@@ -36,7 +38,7 @@ export interface SearchPage {
   readonly hits: Hit[];
   /** The `start` of the next page. */
   readonly next: number | null;
-  readonly facets: Record<string, [string | number | boolean, number][]>;
+  readonly facets: Record<string, [Value, number][]>;
   readonly warnings: string[];
   /** The number of objects that the index lacks, wholly or partly. */
   readonly unindexed: number;
@@ -48,13 +50,15 @@ function place(bucket: string, defaultType: string, { type = defaultType, ...unk
 }
 
 export class Ombak {
+  /** @internal */
+  protected static readonly transport: Transport = withFetch();
   readonly #session: Session;
 
   /** Connects on first use. With several URLs, requests go to the server that passes /writez. */
   constructor(urls: string | readonly string[], options: ClientOptions = {}) {
     const { user, password, timeoutMs, onRetry, fetch, ...unknown } = options;
     checkOptions(unknown);
-    this.#session = new Session(urls, { user, password, timeoutMs, onRetry, fetch });
+    this.#session = new Session(urls, { user, password, timeoutMs, onRetry, fetch }, new.target.transport);
   }
 
   /** `T` is the shape that you expect of each map. It is not checked. */
@@ -90,7 +94,7 @@ export class Ombak {
   async createIndex(name: string, { schema, ...unknown }: { schema?: string } = {}): Promise<void> {
     checkOptions(unknown);
     const target = wire.path("search", name);
-    await this.#session.send({ method: "PUT", target, body: { schema }, outcome: new Outcome() });
+    await this.#session.send({ method: "PUT", target, body: JSON.stringify({ schema }), outcome: new Outcome() });
   }
 
   /** Deletes a search index, if it exists. */
@@ -102,24 +106,28 @@ export class Ombak {
     }
   }
 
-  /** Returns one page of results. A query names stored fields, as in `name_register:Ann AND tags_set:new`. */
+  /** Returns one page of results. A query names the values of maps, as in `name:Ann AND address.city:Ubud`. */
   async search(index: string, query = "*:*", options: SearchOptions = {}): Promise<SearchPage> {
     const { sort, start, limit = 100, facets, consistent, solr, ...unknown } = options;
     checkOptions(unknown);
-    const parameters = { q: query, sort, start, limit, facet: facets, consistent, solr, values: true, etags: true };
-    const page = await this.#session.read(wire.path("search", index) + wire.query(parameters));
+    const parameters = wire.query({ q: query, sort, start, limit, facet: facets, consistent, solr, values: true });
+    const page = await this.#session.read(
+      `${wire.path("search", index)}${parameters}&etags=true&document=true`,
+      "hits",
+    );
     const hits = [];
     for (const [at, hit] of (page.hits as Body[]).entries()) {
       const [bucketType, bucket, key] = [hit.type, hit.bucket, hit.key].map(wire.toName);
       const item = await readItem(this.#session, new Place(bucketType, bucket), key, page.objects[at]);
       hits.push({ bucketType, bucket, key, score: hit.score, item });
     }
+    const counted = (it: Body): [Value, number] => [decode(it.value) as Value, it.count];
     const counts = Object.entries<Body[]>(page.facets ?? {});
     return {
       total: page.total,
       hits,
       next: page.next,
-      facets: Object.fromEntries(counts.map(([name, facet]) => [name, facet.map((it) => [it.value, it.count])])),
+      facets: Object.fromEntries(counts.map(([name, facet]) => [name, facet.map(counted)])),
       warnings: (page.warnings ?? []).map((warning: Body) => warning.message),
       unindexed: (page.missing ?? 0) + (page.incomplete ?? 0),
     };

@@ -5,6 +5,8 @@ export class OmbakError extends Error {
   override name = "OmbakError";
   /** The position of the write that made a transaction fail. */
   entry?: number;
+  /** @internal What the server knows about the write. */
+  outcome?: string;
 
   constructor(
     message: string,

@@ -1,13 +1,14 @@
 // Reads server-sent events. Unlike EventSource, this works in Node and with a login.
 
-import { Unavailable } from "./errors.js";
+import { noResponse } from "./session.js";
+import { onAbort } from "./transport.js";
 
 /** Yields the name and data of each event. It throws Unavailable when the stream ends or stays silent for too long. */
 export async function* events(stream: ReadableStream<Uint8Array>, silenceMs: number, signal?: AbortSignal) {
   const reader = stream.getReader();
   const decoder = new TextDecoder();
   const cancel = () => reader.cancel().catch(() => undefined);
-  signal?.addEventListener("abort", cancel);
+  const forget = onAbort(signal, cancel);
   try {
     for (let received = ""; ;) {
       signal?.throwIfAborted();
@@ -16,7 +17,7 @@ export async function* events(stream: ReadableStream<Uint8Array>, silenceMs: num
         .read()
         .catch(() => undefined)
         .finally(() => clearTimeout(timer));
-      if (!chunk?.value) throw new Unavailable("the watch was interrupted", "no_response");
+      if (!chunk?.value) throw noResponse("the watch was interrupted");
       const texts = (received + decoder.decode(chunk.value, { stream: true })).split("\n\n");
       received = texts.pop() ?? "";
       for (const text of texts) {
@@ -25,7 +26,7 @@ export async function* events(stream: ReadableStream<Uint8Array>, silenceMs: num
       }
     }
   } finally {
-    signal?.removeEventListener("abort", cancel);
+    forget();
     await cancel();
   }
 }

@@ -7,11 +7,13 @@
  */
 
 export type { Change, ChangesOptions } from "./bucket.js";
-export type { Counters, Maps, Objects, PutOptions, Sets } from "./bucket-kinds.js";
+export type { Counters, MapPutOptions, Maps, Objects, PutOptions, Sets } from "./bucket-kinds.js";
 export { type Hit, Ombak, type SearchOptions, type SearchPage } from "./client.js";
 export { type Condition, exists, field, missing, unchanged } from "./conditions.js";
 export * from "./errors.js";
 export type { Item, PlainObject, Sibling } from "./items.js";
 export type { ClientOptions } from "./session.js";
-export { type Changes, type Fields, Siblings, type Value, add, increment, remove, unset } from "./values.js";
+export type { Changes, Fields, Value } from "./shapes.js";
+export { type Items, type Operation, Siblings, add, append, increment, now, remove, replace, unset } from "./values.js";
+export { Decimal } from "./wire.js";
 export type { Write, WriteOptions } from "./writes.js";

@@ -1,7 +1,7 @@
 // The results of reads.
 
 import { SiblingsError } from "./errors.js";
-import { decodeMap, decodeSet } from "./values.js";
+import { decode, setOf } from "./values.js";
 import * as wire from "./wire.js";
 import type { Body, WireBytes } from "./wire.js";
 
@@ -40,7 +40,7 @@ function decodeSibling(raw: Body): Sibling {
   const contentType = wire.toName(raw.content_type ?? "");
   const text = wire.toText(raw.value);
   let value: unknown;
-  if (typeof text === "string" && isJson(contentType)) value = wire.parseOr(text, undefined);
+  if (typeof text === "string" && isJson(contentType)) value = wire.parseOr(text, undefined, true);
   else if (/^text\//i.test(contentType)) value = text;
   const pairs = (list: WireBytes[][] = []) => list.map((pair) => pair.map(wire.toName));
   const indexes = new Map<string, string[]>();
@@ -57,19 +57,19 @@ function decodeSibling(raw: Body): Sibling {
 export function decodeItem(place: wire.Place, key: string, raw: Body): Item | null {
   if (raw.type === null) return null;
   const item = decodeByType(key, raw);
-  origins.set(item, place.path("keys", key));
+  origins.set(item, place.keyPath(key));
   return item;
 }
 
 function decodeByType(key: string, raw: Body): Item {
   const common = { key, context: raw.context, expiresAt: raw.expires_at ? new Date(raw.expires_at) : null, raw };
   if (raw.type === "map") {
-    const item = { ...common, value: decodeMap(raw.value) };
+    const item = { ...common, value: decode(raw.value) as object };
     sources.set(item.value, item);
     return item;
   }
   if (raw.type !== "object") {
-    return { ...common, value: Array.isArray(raw.value) ? decodeSet(raw.value) : wire.integer(raw.value) };
+    return { ...common, value: Array.isArray(raw.value) ? setOf(raw.value.map(wire.toName)) : wire.integer(raw.value) };
   }
   const siblings: Sibling[] = raw.siblings.map(decodeSibling);
   const object: PlainObject = {

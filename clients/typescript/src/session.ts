@@ -1,6 +1,8 @@
 // Sends requests: chooses the server, retries, and decides whether a failed write may have been applied.
 
 import { ConditionFailed, NotApplied, OmbakError, OutcomeUnknown, Unavailable } from "./errors.js";
+import { Order, type Turn } from "./order.js";
+import { type HttpResponse, NotSent, type Transport, sleep, withFetch } from "./transport.js";
 import * as wire from "./wire.js";
 import type { Body } from "./wire.js";
 
@@ -11,14 +13,16 @@ export interface ClientOptions {
   timeoutMs?: number;
   /** Receives the reason for each retry. */
   onRetry?: (error: OmbakError) => unknown;
-  /** Replaces the global `fetch`, for example to use a client certificate. */
+  /** Sends all requests with this function, for example to use a client certificate. */
   fetch?: typeof fetch;
 }
 
 export interface Request {
   method: string;
   target: string;
-  body?: Body;
+  /** A member of the JSON that a successful response has. Without it, the response must have the status 204. */
+  expects?: string;
+  body?: string;
   headers?: Record<string, string>;
   /** Set for a write. */
   outcome?: Outcome;
@@ -27,16 +31,8 @@ export interface Request {
   /** Whether the body of a successful response is left in `stream`. The signal then ends it. */
   streams?: boolean;
   signal?: AbortSignal;
-  explain?: (problem: Body) => OmbakError;
   /** Returns an error if a successful response is a reason to retry. */
   review?: (body: Body) => OmbakError | undefined;
-}
-
-export interface Reply {
-  status: number;
-  headers: Headers;
-  text: string;
-  stream: ReadableStream<Uint8Array> | null;
 }
 
 const SERVER_URL = /^https?:\/\/([\w.-]+|\[[\w:.]+\])(:\d{1,5})?(\/[^?#\s]*)?$/;
@@ -44,30 +40,40 @@ const PAUSE_MIN_MS = 50;
 const PAUSE_MAX_MS = 1000;
 /** With several servers, a former primary may still serve old data, so the choice is checked this often. */
 const RECHECK_MS = 1000;
-/** Node's codes for a request that was not sent. Browsers do not tell. */
-const NOT_SENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT)$|CERT|UNABLE_TO_VERIFY|WRONG_VERSION/;
-const TRANSIENT = ["unavailable", "slow_body", "unreachable", "uncertain", "no_response"];
-const UNCERTAIN = ["uncertain", "no_response", "fault"];
-/** The server has stored these refusals under the idempotency key, or gives them to every attempt. */
-const FINAL = [
-  "precondition_failed",
-  "not_present",
-  "malformed",
-  "invalid",
-  "over_limit",
-  "wrong_type",
-  "idempotency_key_reused",
-];
+const URL_BYTES_MAX = 65_534;
 
-export function problem({ code, detail, entry }: Body): OmbakError {
-  const other = code === "precondition_failed" ? ConditionFailed : code === "applied" ? OmbakError : NotApplied;
-  return Object.assign(new (TRANSIENT.includes(code) ? Unavailable : other)(detail, code), { entry });
+export function problem({ code, detail, entry, outcome, status }: Body): OmbakError {
+  const byStatus = status === 412 ? ConditionFailed : status === 408 || status === 503 ? Unavailable : NotApplied;
+  const type = outcome === "applied" || outcome === "key_used" ? OmbakError : byStatus;
+  return Object.assign(new type(detail, code), { entry, outcome });
 }
 
-export function bodyOf({ text }: Reply): Body {
+export function noResponse(message: string, cause?: unknown): Unavailable {
+  return Object.assign(new Unavailable(message, "no_response", { cause }), { outcome: "unknown" });
+}
+
+/** Returns the time that is left. It uses both clocks, because the monotonic one stops while the machine sleeps. */
+function deadline(ms: number): () => number {
+  const [monotonic, wall] = [performance.now() + ms, Date.now() + ms];
+  return () => Math.min(monotonic - performance.now(), wall - Date.now());
+}
+
+/** Accepts only the response that the route defines, because a proxy may send a page of its own. */
+function resultOf(url: string, { expects }: Request, response: HttpResponse): Body {
+  const { status, contentType, text, stream } = response;
+  if (status === 204 && !expects) return {};
+  if (stream && contentType.startsWith("text/event-stream")) return { stream };
+  stream?.cancel().catch(() => undefined);
   const body = wire.parseOr(text, null);
-  if (!wire.isPlainObject(body)) throw new Unavailable("the response is not from Ombak's JSON API", "no_response");
-  return body;
+  if (wire.isPlainObject(body)) {
+    if (status === 200 && expects && expects in body) return response.isReplayed ? { ...body, replayed: true } : body;
+    if (contentType.startsWith("application/problem+json") && body.code && body.detail) throw problem(body);
+  }
+  // A proxy may have passed the request on.
+  if ((status >= 200 && status < 300) || status >= 500 || status === 408 || status === 429) {
+    throw noResponse(`${url}: the response, with the status ${status}, is not from Ombak's JSON API`);
+  }
+  throw new NotApplied(`${url}: HTTP status ${status}: ${JSON.stringify(text.slice(0, 200))}`, "http");
 }
 
 /** What the attempts of one write have shown so far. */
@@ -77,11 +83,11 @@ export class Outcome {
   constructor(readonly idempotencyKey?: string) {}
 
   note(error: OmbakError): void {
-    this.#isUncertain ||= UNCERTAIN.includes(error.code);
+    this.#isUncertain ||= error.outcome === "unknown";
   }
 
   conclude(error: OmbakError, idempotencyKey = this.idempotencyKey): OmbakError {
-    const isKnown = !this.#isUncertain || FINAL.includes(error.code) || !(error instanceof NotApplied);
+    const isKnown = !this.#isUncertain || error.outcome === "refused" || !(error instanceof NotApplied);
     return isKnown ? error : new OutcomeUnknown(error, idempotencyKey);
   }
 }
@@ -91,10 +97,12 @@ export class Session {
   readonly #headers: Record<string, string> = {};
   readonly #timeoutMs: number;
   readonly #options: ClientOptions;
+  readonly #transport: Transport;
+  readonly #order = new Order();
   #url: string;
   #trustedUntil = 0;
 
-  constructor(urls: string | readonly string[], options: ClientOptions) {
+  constructor(urls: string | readonly string[], options: ClientOptions, transport: Transport) {
     const { user, password, timeoutMs = 30_000 } = options;
     this.#urls = [urls].flat().map((url) => url.replace(/\/+$/, ""));
     if (this.#urls.length === 0 || !this.#urls.every((url) => SERVER_URL.test(url))) {
@@ -112,29 +120,49 @@ export class Session {
     }
     this.#timeoutMs = timeoutMs;
     this.#options = options;
+    this.#transport = options.fetch ? withFetch(options.fetch) : transport;
     this.#url = this.#urls[0];
   }
 
-  async read(target: string, options: Partial<Request> = {}): Promise<Body> {
-    return bodyOf(await this.send({ method: "GET", target, ...options }));
+  read(target: string, expects: string, options?: Partial<Request>): Promise<Body> {
+    return this.send({ method: "GET", target, expects, ...options });
   }
 
-  /** Returns a successful response. */
-  async send(request: Request): Promise<Reply> {
-    const { outcome, signal } = request;
-    const deadline = performance.now() + this.#timeoutMs;
+  /** Runs a write after the earlier writes to its keys have ended. */
+  async inOrder<T>(turn: Turn, write: () => Promise<T>): Promise<T> {
+    this.#order.enter(turn);
+    try {
+      for (let blocker: Turn | undefined, left; (blocker = this.#order.blocker(turn));) {
+        const ms = (left ??= deadline(this.#timeoutMs))();
+        if (ms <= 0) throw new Unavailable("an earlier write to the same key has not ended in time", "unavailable");
+        const { waiters } = blocker;
+        await new Promise<void>((resolve) => {
+          const timer = setTimeout(resolve, ms);
+          waiters.push(() => resolve(clearTimeout(timer)));
+        });
+      }
+      return await write();
+    } finally {
+      this.#order.leave(turn);
+    }
+  }
+
+  /** Returns the body of a successful response. It has `replayed` if an earlier attempt has made the write. */
+  async send(request: Request): Promise<Body> {
+    const { outcome, signal, target } = request;
+    if (target.length > URL_BYTES_MAX)
+      throw new RangeError(`the key or query is too long for a URL of ${URL_BYTES_MAX} bytes`);
+    const left = deadline(this.#timeoutMs);
     // A lost request must leave time for another attempt, but a slow one must get longer each time.
     let limitMs = this.#timeoutMs / 3;
     for (let pauseMs = PAUSE_MIN_MS; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MAX_MS)) {
       const began = performance.now();
       try {
-        return await this.#attempt(request, limitMs, deadline);
+        return await this.#attempt(request, limitMs, left);
       } catch (error) {
         if (!(error instanceof OmbakError)) throw error;
         outcome?.note(error);
-        if (!(error instanceof Unavailable) || performance.now() + pauseMs >= deadline) {
-          throw outcome?.conclude(error) ?? error;
-        }
+        if (!(error instanceof Unavailable) || left() <= pauseMs) throw outcome?.conclude(error) ?? error;
         if (performance.now() - began >= 0.9 * limitMs) limitMs *= 2;
         await this.pause(error, signal, pauseMs);
       }
@@ -146,79 +174,68 @@ export class Session {
     signal?.throwIfAborted();
     this.#trustedUntil = 0;
     await this.#options.onRetry?.(error);
-    await new Promise((resolve) => setTimeout(resolve, (pauseMs * (1 + Math.random())) / 2));
+    await sleep((pauseMs * (1 + Math.random())) / 2, signal);
   }
 
-  async #attempt(request: Request, limitMs: number, deadline: number): Promise<Reply> {
-    const url = await this.#chooseServer(limitMs / 2, deadline);
-    const body = request.body && wire.stringify(request.body);
-    const headers = { ...this.#headers, ...request.headers, ...(body && { "Content-Type": "application/json" }) };
-    const timeoutMs = timeLeft(limitMs, deadline) + (request.waitMs ?? 0);
-    const init = { method: request.method, headers, body };
-    const reply = await this.#fetch(url, `/v1${request.target}`, init, timeoutMs, request);
-    const { status } = reply;
-    if (status === 200 || status === 204) {
-      const error = request.review?.(bodyOf(reply));
-      if (error) throw error;
-      return reply;
-    }
-    if (reply.headers.get("Content-Type") === "application/problem+json") {
-      throw (request.explain ?? problem)(bodyOf(reply));
-    }
-    // A proxy may have passed the request on.
-    if (status >= 500 || status === 408 || status === 429) {
-      throw new Unavailable(`${url}: HTTP status ${status}`, "no_response");
-    }
-    throw new NotApplied(`${url}: HTTP status ${status}: ${JSON.stringify(reply.text.slice(0, 200))}`, "http");
-  }
-
-  async #fetch(url: string, target: string, init: RequestInit, timeoutMs: number, request?: Request): Promise<Reply> {
-    const signal = request?.signal;
-    const controller = new AbortController();
-    const abort = () => controller.abort(new Error("the server did not respond in time"));
-    signal?.throwIfAborted();
-    const timer = setTimeout(abort, timeoutMs);
-    signal?.addEventListener("abort", abort);
+  async #attempt(request: Request, limitMs: number, left: () => number): Promise<Body> {
+    if (this.#urls.length > 1 && performance.now() >= this.#trustedUntil) await this.#chooseServer(limitMs / 2, left);
+    const { method, body, streams, signal, waitMs = 0 } = request;
+    const url = this.#url;
+    const headers = { ...this.#headers, ...request.headers };
+    if (body) headers["Content-Type"] = "application/json";
+    // The process may have been frozen, and the server may have forgotten the idempotency key since.
+    const leftMs = left();
+    if (leftMs <= 0) throw new Unavailable(`${url}: the time limit has passed`, "unreachable");
+    const timeoutMs = Math.max(Math.min(limitMs, leftMs), PAUSE_MIN_MS) + waitMs;
+    let response;
     try {
-      const send = this.#options.fetch ?? fetch;
-      const response = await send(url + target, { ...init, redirect: "manual", signal: controller.signal });
-      const { status, headers, body } = response;
-      const streams = request?.streams && status === 200;
-      return { status, headers, text: streams ? "" : await response.text(), stream: streams ? body : null };
+      signal?.throwIfAborted();
+      response = await this.#transport({
+        url,
+        target: `/v1${request.target}`,
+        method,
+        headers,
+        body,
+        timeoutMs,
+        streams,
+        signal,
+      });
     } catch (cause) {
       signal?.throwIfAborted();
-      const { code = "", message }: Body = (cause as Error).cause ?? (cause as Error);
-      throw new Unavailable(`${url}: ${message || code}`, NOT_SENT.test(code) ? "unreachable" : "no_response", {
-        cause,
-      });
-    } finally {
-      clearTimeout(timer);
-      signal?.removeEventListener("abort", abort);
+      const message = `${url}: ${(cause as Error).message}`;
+      throw cause instanceof NotSent ? new Unavailable(message, "unreachable", { cause }) : noResponse(message, cause);
     }
+    const result = resultOf(url, request, response);
+    const error = request.review?.(result);
+    if (error) throw error;
+    return result;
   }
 
-  async #chooseServer(limitMs: number, deadline: number): Promise<string> {
-    if (this.#urls.length === 1 || performance.now() < this.#trustedUntil) return this.#url;
+  async #chooseServer(limitMs: number, left: () => number): Promise<void> {
     // Concurrent requests need not repeat a routine check.
     if (this.#trustedUntil) this.#trustedUntil = performance.now() + RECHECK_MS;
     const reasons = [];
     for (const url of new Set([this.#url, ...this.#urls])) {
       try {
-        const { status } = await this.#fetch(url, "/writez", { cache: "no-store" }, timeLeft(limitMs, deadline));
-        if (status === 200) {
+        const timeoutMs = Math.max(Math.min(limitMs, left()), PAUSE_MIN_MS);
+        const { status, text } = await this.#transport({
+          url,
+          target: "/writez",
+          method: "GET",
+          headers: {},
+          timeoutMs,
+        });
+        if (status === 200 && text.trim() === "writable") {
           this.#url = url;
           this.#trustedUntil = performance.now() + RECHECK_MS;
-          return url;
+          return;
         }
         reasons.push(`${url}: HTTP status ${status}`);
       } catch (error) {
-        reasons.push((error as Error).message);
+        reasons.push(`${url}: ${(error as Error).message}`);
       }
     }
     this.#trustedUntil = 0;
     throw new Unavailable(`no server passes /writez (${reasons.join("; ")})`, "unreachable");
   }
 }
-
-const timeLeft = (limitMs: number, deadline: number) =>
-  Math.max(Math.min(limitMs, deadline - performance.now()), PAUSE_MIN_MS);

@@ -5,38 +5,102 @@ export type Body = Record<string, any>;
 export type WireBytes = string | { base64: string };
 
 const BASE64 = "base64:";
-const TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d+(?:\.\d+)?(?:[eE][-+]?\d+)?/g;
+/** Clients and proxies would change these in a path, even if they are percent-encoded. */
+const SPECIAL_SEGMENT = /^(\.{0,2}$|base64:)|[/\\\0]/;
+const SURROGATE = /\p{Surrogate}/u;
+const BASE64_PIECE_BYTES = 3 << 12;
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
+/** An exact decimal number. It is read where a number would be rounded, and it acts as a number in arithmetic. */
+export class Decimal extends Number {
+  constructor(readonly text: string) {
+    super(text);
+    if (!/^-?(0|[1-9]\d*)(\.\d+)?([eE][-+]?\d+)?$/.test(text)) throw new TypeError(`${text} is not a decimal number`);
+  }
+
+  override toString(): string {
+    return this.text;
+  }
+}
+
+/** The text of each time that was read with more digits than a Date has. */
+const exactTimes = new WeakMap<Date, string>();
+
+export function fromTime(time: Date): string {
+  const exact = exactTimes.get(time);
+  return exact && Date.parse(exact) === time.getTime() ? exact : time.toISOString();
+}
+
+export function toTime(text: string): Date {
+  const time = new Date(text);
+  if (text !== time.toISOString()) exactTimes.set(time, text);
+  return time;
+}
+
+export function isNumber(value: unknown): boolean {
+  return Number.isFinite(value) || typeof value === "bigint" || value instanceof Decimal;
+}
+
+/** Without an exponent, a large number would be read as a bigint. */
+export function fromNumber(value: unknown): string {
+  if (typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER) return value.toExponential();
+  return Object.is(value, -0) ? "-0.0" : `${value}`;
+}
+
 /** Browsers offer `randomUUID` only to pages from HTTPS. */
 export function randomId(): string {
-  return Array.from(crypto.getRandomValues(new Uint8Array(16)), hex).join("");
+  return crypto.randomUUID?.() ?? Array.from(crypto.getRandomValues(new Uint8Array(16)), hex).join("");
 }
 
 const hex = (byte: number) => byte.toString(16).padStart(2, "0");
+const digits = (number: string) => number.replace(/[eE].*|[-.]/g, "").replace(/^0+|0+$/g, "");
 
 /** An integer as a number if that is exact. */
 export function integer(value: string | number | bigint): number | bigint {
   return Number.isSafeInteger(Number(value)) ? Number(value) : BigInt(value);
 }
 
-/** Like `JSON.parse`, but a large integer becomes a bigint, and a number that overflows is an error. */
-export function parse(text: string): unknown {
+/**
+ * Like `JSON.parse`, but a large integer becomes a bigint. Another number that would be rounded becomes a Decimal. With
+ * `isPlain` it is rounded instead, unless it overflows.
+ */
+export function parse(text: string, isPlain = false): unknown {
   const plain: unknown = JSON.parse(text);
-  if (!/\d{16}|\d[eE]\+?\d{3}/.test(text)) return plain;
+  if (!/[\d.]{16}|\d[eE][-+]?\d{3}/.test(text)) return plain;
+  const tokens = /"|-?\d[-+.\deE]*/g;
+  const exact: unknown[] = [];
   const tag = randomId();
-  const tagged = text.replace(TOKENS, (token) => {
-    if (/^-?\d{16,}$/.test(token)) return `"${tag}${token}"`;
-    if (token[0] !== '"' && !Number.isFinite(Number(token))) throw new RangeError(`${token} is too large`);
-    return token;
-  });
-  return JSON.parse(tagged, (_, it) => (typeof it === "string" && it.startsWith(tag) ? integer(it.slice(32)) : it));
+  let tagged = "";
+  let copied = 0;
+  for (let match; (match = tokens.exec(text));) {
+    const [token] = match;
+    if (token === '"') {
+      tokens.lastIndex = stringEnd(text, tokens.lastIndex);
+      continue;
+    }
+    const number = Number(token);
+    const isInteger = /^-?\d+$/.test(token);
+    if (isPlain && !isInteger && !Number.isFinite(number)) throw new RangeError(`${token} is too large`);
+    if (isInteger ? Number.isSafeInteger(number) : isPlain || digits(token) === digits(`${number}`)) continue;
+    tagged += `${text.slice(copied, match.index)}"${tag}${exact.length}"`;
+    exact.push(isInteger ? BigInt(token) : new Decimal(token));
+    copied = tokens.lastIndex;
+  }
+  const restore = (_: string, it: unknown) =>
+    typeof it === "string" && it.startsWith(tag) ? exact[+it.slice(tag.length)] : it;
+  return exact.length === 0 ? plain : JSON.parse(tagged + text.slice(copied), restore);
 }
 
-export function parseOr<T>(text: string, fallback: T): unknown {
+/** A regular expression would overflow the stack on a long string with many escapes. */
+function stringEnd(text: string, at: number): number {
+  while (text[at] !== '"') at += text[at] === "\\" ? 2 : 1;
+  return at + 1;
+}
+
+export function parseOr<T>(text: string, fallback: T, isPlain = false): unknown {
   try {
-    return parse(text);
+    return parse(text, isPlain);
   } catch {
     return fallback;
   }
@@ -47,23 +111,8 @@ export function isPlainObject(value: unknown): value is Record<string, unknown> 
   return prototype === null || (prototype !== false && Object.getPrototypeOf(prototype) === null);
 }
 
-/** Like `JSON.stringify`, but it writes a bigint exactly, and refuses values that would be read back differently. */
-export function stringify(value: unknown): string {
-  if (typeof value === "bigint") return String(value);
-  if (Object.is(value, -0)) return "-0.0";
-  if (typeof value === "number" && Number.isFinite(value)) {
-    // Without an exponent, it would be read as a bigint.
-    return Math.abs(value) > Number.MAX_SAFE_INTEGER ? value.toExponential() : String(value);
-  }
-  if (value === null || typeof value === "string" || typeof value === "boolean") return JSON.stringify(value);
-  if (Array.isArray(value)) return `[${Array.from(value, stringify).join(",")}]`;
-  if (!isPlainObject(value)) throw new TypeError(`${String(value)} cannot be stored here`);
-  const members = Object.entries(value).filter(([, member]) => member !== undefined);
-  return `{${members.map(([name, member]) => `${JSON.stringify(name)}:${stringify(member)}`).join(",")}}`;
-}
-
 export function textBytes(text: string): Uint8Array {
-  if (/\p{Surrogate}/u.test(text)) throw new TypeError(`${JSON.stringify(text)} is not valid Unicode`);
+  if (SURROGATE.test(text)) throw new TypeError(`${JSON.stringify(text)} is not valid Unicode`);
   return encoder.encode(text);
 }
 
@@ -76,11 +125,19 @@ export function nameBytes(name: string): Uint8Array {
 }
 
 export function base64(bytes: Uint8Array): string {
-  return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
+  let text = "";
+  for (let at = 0; at < bytes.length; at += BASE64_PIECE_BYTES) {
+    text += btoa(String.fromCharCode(...bytes.subarray(at, at + BASE64_PIECE_BYTES)));
+  }
+  return text;
 }
 
 export function toBytes(wire: WireBytes): Uint8Array {
-  return typeof wire === "string" ? encoder.encode(wire) : Uint8Array.from(atob(wire.base64), (it) => it.charCodeAt(0));
+  if (typeof wire === "string") return encoder.encode(wire);
+  const text = atob(wire.base64);
+  const bytes = new Uint8Array(text.length);
+  for (let at = 0; at < text.length; at++) bytes[at] = text.charCodeAt(at);
+  return bytes;
 }
 
 export function fromBytes(bytes: Uint8Array): WireBytes {
@@ -105,35 +162,38 @@ export function toName(wire: WireBytes): string {
   return Array.from(text, (byte) => String.fromCharCode(byte < 0x80 ? byte : 0xdc00 + byte)).join("");
 }
 
-export const fromName = (name: string): WireBytes => fromBytes(nameBytes(name));
-
-export function fromFieldName(name: string): string {
-  const wire = fromName(name);
-  return typeof wire === "string" && !wire.startsWith(BASE64) ? wire : BASE64 + base64(nameBytes(name));
-}
-
-export function toFieldName(wire: string): string {
-  return wire.startsWith(BASE64) ? toName({ base64: wire.slice(BASE64.length) }) : wire;
+export function fromName(name: string): WireBytes {
+  return typeof name === "string" && !SURROGATE.test(name) ? name : fromBytes(nameBytes(name));
 }
 
 function escape(name: string): string {
-  const isPlain = (byte: number) => /[\w.~-]/.test(String.fromCharCode(byte));
-  return Array.from(nameBytes(name), (byte) => (isPlain(byte) ? String.fromCharCode(byte) : `%${hex(byte)}`)).join("");
+  if (typeof name === "string" && !SURROGATE.test(name)) return encodeURIComponent(name);
+  return Array.from(nameBytes(name), (byte) => `%${hex(byte)}`).join("");
 }
 
-export function path(...names: string[]): string {
-  const isSpecial = (name: string) => /^(\.{0,2}$|base64:)/.test(name);
-  return names.map((name) => `/${escape(isSpecial(name) ? BASE64 + base64(nameBytes(name)) : name)}`).join("");
+function segment(name: string): string {
+  if (!SPECIAL_SEGMENT.test(name)) return escape(name);
+  return escape(BASE64 + base64(nameBytes(name)).replaceAll("/", "_").replaceAll("+", "-"));
 }
+
+export const path = (...names: string[]): string => `/${names.map(segment).join("/")}`;
 
 export class Place {
+  readonly prefix: string;
+
   constructor(
     readonly bucketType: string,
     readonly bucket: string,
-  ) {}
+  ) {
+    this.prefix = path("types", bucketType, "buckets", bucket);
+  }
 
   path(...names: string[]): string {
-    return path("types", this.bucketType, "buckets", this.bucket, ...names);
+    return this.prefix + path(...names);
+  }
+
+  keyPath(key: string): string {
+    return `${this.prefix}/keys/${segment(key)}`;
   }
 }
 

@@ -1,14 +1,18 @@
 // Sends writes: alone, as a transaction or as a batch.
 
-import { type Condition, missing } from "./conditions.js";
-import { BatchError, NotApplied, OmbakError, Unavailable } from "./errors.js";
+import { Condition, missing } from "./conditions.js";
+import { BatchError, ConditionFailed, NotApplied, OmbakError, Unavailable } from "./errors.js";
 import { type Item, origins } from "./items.js";
-import { Outcome, type Reply, type Request, type Session, problem } from "./session.js";
+import { Turn } from "./order.js";
+import { Outcome, type Request, type Session, noResponse, problem } from "./session.js";
 import * as wire from "./wire.js";
 import type { Body, Place } from "./wire.js";
 
 export const BATCH_ITEMS_MAX = 1000;
 const BATCH_BYTES_MAX = 8 << 20;
+const QUERY = "?final=true&document=true";
+const OF_METHOD: Record<string, string> = { POST: "&ignore_absent=true", PUT: "&keep_concurrent=true", DELETE: "" };
+const BATCH_QUERY = QUERY + Object.values(OF_METHOD).join("");
 
 export interface WriteOptions {
   /**
@@ -33,61 +37,106 @@ function checked(idempotencyKey?: string | null): string | undefined {
   throw new TypeError("an idempotency key needs 1 to 255 ASCII characters, without spaces or double quotes");
 }
 
+interface Parts {
+  place: Place;
+  /** A write without a method only checks its conditions. */
+  method: string | null;
+  key: string;
+  /** Members of the request's JSON. */
+  change?: string;
+  commutes?: boolean;
+  /** Explains a failed condition that the library has added. */
+  advice?: string;
+}
+
 /** A write for `transaction` or `batch`. The `prepare` methods of buckets make one. */
 export class Write {
-  readonly #messages: string[];
+  declare private readonly isWrite: true;
   /** @internal */
-  readonly parts: { place: Place; method: string | null; key: string; body: Body; tags: Body; idempotencyKey?: string };
+  readonly parts: Parts;
+  /** @internal */
+  readonly path: string;
+  /** @internal */
+  readonly members: string[];
+  /** @internal */
+  readonly tag?: [string, string];
+  /** @internal */
+  readonly commutes: boolean;
+  /** @internal */
+  readonly idempotencyKey?: string;
 
-  /** @internal A write without a method only checks its conditions. */
-  constructor(place: Place, method: string | null, key: string, change: Body, options: WriteOptions) {
-    const { context, require, idempotencyKey, ...unknown } = options;
+  /** @internal */
+  constructor(parts: Parts, options: WriteOptions) {
+    const { context, require = [], idempotencyKey, ...unknown } = options;
     checkOptions(unknown);
-    const path = place.path("keys", key);
+    const { place, method, key, change } = parts;
+    const path = place.keyPath(key);
     if (context && typeof context !== "string" && (context.key !== key || (origins.get(context) ?? path) !== path)) {
       throw new TypeError(`the context belongs to ${origins.get(context) ?? "another object"}, not to ${path}`);
     }
-    const conditions = [require ?? [], context === null && method === "PUT" ? missing() : []].flat();
+    const conditions = ([] as Condition[]).concat(require ?? [], context === null && method === "PUT" ? missing() : []);
     if (method === null && conditions.length === 0) throw new TypeError("a check needs a condition");
-    const checks = conditions.flatMap((condition) => condition.checks);
-    const tags = conditions.flatMap((condition) => (condition.tag ? [condition.tag] : []));
-    if (new Set(tags.map(String)).size > 1)
+    if (!conditions.every((it) => it instanceof Condition)) throw new TypeError("require takes only conditions");
+    const tags = conditions.filter((it) => it.tag).map((it) => it.tag);
+    if (tags.some((tag) => String(tag) !== String(tags[0]))) {
       throw new TypeError("a write takes only one of exists(), missing() and unchanged()");
-    const body = {
-      ...change,
-      context: typeof context === "string" ? context : context?.context,
-      require: checks.length > 0 ? checks.map(([check]) => check) : undefined,
-    };
-    this.#messages = checks.map(([, message]) => message);
-    this.parts = { place, method, key, body, tags: Object.fromEntries(tags), idempotencyKey: checked(idempotencyKey) };
+    }
+    const checks = conditions.map((condition) => condition.json).filter((json) => json);
+    const token = typeof context === "string" ? context : context?.context;
+    this.members = change ? [change] : [];
+    if (token !== undefined) this.members.push(`"context":${JSON.stringify(token)}`);
+    if (checks.length > 0) this.members.push(`"require":[${checks.join(",")}]`);
+    this.parts = parts;
+    this.path = path;
+    this.tag = tags[0];
+    this.commutes = Boolean(parts.commutes) && conditions.length === 0;
+    this.idempotencyKey = checked(idempotencyKey);
   }
 
   /** @internal */
-  entry(): Body {
-    const { method, key, body, tags } = this.parts;
-    const deletion = method === "DELETE" && { delete: true };
-    return { key: wire.fromName(key), ...body, ...tags, ...deletion };
+  entry(more: Body): string {
+    const own: Body = { key: wire.fromName(this.parts.key), ...more };
+    if (this.tag) own[this.tag[0]] = this.tag[1];
+    if (this.parts.method === "DELETE") own.delete = true;
+    return `${[JSON.stringify(own).slice(0, -1), ...this.members].join(",")}}`;
   }
 
   /** @internal */
-  explain(body: Body): OmbakError {
-    const message = this.#messages[body.condition];
-    const detail = message ? `a condition on ${JSON.stringify(this.parts.key)} has failed: ${message}` : body.detail;
-    return problem({ ...body, detail });
+  explain(error: OmbakError): OmbakError {
+    if (this.parts.advice && error instanceof ConditionFailed) error.message += ` (${this.parts.advice})`;
+    return error;
   }
 }
 
-function request(method: string, path: string, body: Body, key = wire.randomId(), returns = false): Request {
-  const target = path + wire.query({ final: true, ignore_absent: method === "POST", return_body: returns });
-  return { method, target, body, headers: { "Idempotency-Key": key }, outcome: new Outcome(key) };
+function turnOf(writes: Write[]): Turn {
+  const paths = writes.map((write) => write.path);
+  return new Turn(
+    paths,
+    writes.every((write) => write.commutes),
+  );
 }
 
-export function sendWrite(session: Session, write: Write, returns = false): Promise<Reply> {
-  const { place, method, key, body, tags, idempotencyKey } = write.parts;
-  const single = request(String(method), place.path("keys", key), body, idempotencyKey, returns);
-  const conditional = Object.entries(tags).map(([name, tag]) => [name.replaceAll("_", "-"), tag]);
-  const headers = { ...single.headers, ...Object.fromEntries(conditional) };
-  return session.send({ ...single, headers, explain: (body) => write.explain(body) });
+async function send(session: Session, writes: Write[], request: Request, key = wire.randomId()): Promise<Body> {
+  request.headers = { ...request.headers, "Idempotency-Key": key };
+  request.outcome = new Outcome(key);
+  try {
+    return await session.inOrder(turnOf(writes), () => session.send(request));
+  } catch (error) {
+    throw error instanceof ConditionFailed ? writes[error.entry ?? 0].explain(error) : error;
+  }
+}
+
+export function sendWrite(session: Session, write: Write, returns = false): Promise<Body> {
+  const { path, members, tag, idempotencyKey } = write;
+  const method = String(write.parts.method);
+  const request = {
+    method,
+    target: path + QUERY + OF_METHOD[method] + (returns ? "&return_body=true&etags=true" : ""),
+    expects: returns ? "type" : undefined,
+    body: `{${members.join(",")}}`,
+    headers: tag && { [tag[0].replaceAll("_", "-")]: tag[1] },
+  };
+  return send(session, [write], request, idempotencyKey);
 }
 
 export async function sendTransaction(
@@ -96,27 +145,26 @@ export async function sendTransaction(
   idempotencyKey?: string | null,
 ): Promise<void> {
   if (writes.length === 0) return;
-  if (writes.some((write) => write.parts.idempotencyKey)) {
+  if (writes.some((write) => write.idempotencyKey)) {
     throw new TypeError("pass the idempotency key to the transaction, not to its writes");
   }
   const entries = writes.map((write) => {
     const { bucketType, bucket } = write.parts.place;
-    return { ...write.entry(), bucket_type: wire.fromName(bucketType), bucket: wire.fromName(bucket) };
+    return write.entry({ bucket_type: wire.fromName(bucketType), bucket: wire.fromName(bucket) });
   });
-  const body = { atomic: true, writes: entries };
-  const explain = (body: Body) => writes[body.entry ?? 0].explain(body);
-  await session.send({
-    ...request("POST", writes[0].parts.place.path("write"), body, checked(idempotencyKey)),
-    explain,
-  });
+  const target = `${writes[0].parts.place.prefix}/write${BATCH_QUERY}`;
+  const body = `{"atomic":true,"writes":[${entries.join(",")}]}`;
+  await send(session, writes, { method: "POST", target, expects: "results", body }, checked(idempotencyKey));
 }
 
 export async function sendBatch(session: Session, writes: Write[]): Promise<void> {
   if (writes.some((write) => write.parts.method === null)) throw new TypeError("only a transaction can contain checks");
   const errors: (OmbakError | null)[] = [];
-  for (const chunk of chunks(writes)) {
-    if (!(await sendChunk(session, chunk, errors))) break;
-  }
+  await session.inOrder(turnOf(writes), async () => {
+    for (const chunk of chunks(writes)) {
+      if (!(await sendChunk(session, chunk, errors))) break;
+    }
+  });
   while (errors.length < writes.length)
     errors.push(new NotApplied("an earlier part of the batch has failed", "skipped"));
   const failed = errors.filter((error) => error !== null);
@@ -125,53 +173,62 @@ export async function sendBatch(session: Session, writes: Write[]): Promise<void
   throw new BatchError(`${counts}, the first with: ${failed[0].message}`, errors);
 }
 
+interface Entry {
+  write: Write;
+  idempotencyKey: string;
+  json: string;
+}
+
 /** A request names each key only once, so that a retry cannot reorder the writes to a key. */
-function chunks(writes: Write[]): Write[][] {
-  const all: Map<string, Write>[] = [];
+function chunks(writes: Write[]): Entry[][] {
+  const all: Map<string, Entry>[] = [];
   let bucket = "";
   let total = 0;
   for (const write of writes) {
     const { place, key } = write.parts;
-    const size = new Blob([wire.stringify(write.entry())]).size;
+    const idempotencyKey = write.idempotencyKey ?? wire.randomId();
+    const json = write.entry({ idempotency_key: idempotencyKey });
+    // UTF-8 has at most three bytes for each code unit.
+    const size = 3 * json.length;
     const last = all[all.length - 1];
-    if (bucket !== place.path() || last.size === BATCH_ITEMS_MAX || total + size > BATCH_BYTES_MAX || last.has(key)) {
+    if (bucket !== place.prefix || last.size === BATCH_ITEMS_MAX || total + size > BATCH_BYTES_MAX || last.has(key)) {
       all.push(new Map());
-      bucket = place.path();
+      bucket = place.prefix;
       total = 0;
     }
-    all[all.length - 1].set(key, write);
+    all[all.length - 1].set(key, { write, idempotencyKey, json });
     total += size;
   }
   return all.map((chunk) => [...chunk.values()]);
 }
 
 /** Appends the result of each write to `errors`. Returns whether later writes may follow. */
-async function sendChunk(session: Session, writes: Write[], errors: (OmbakError | null)[]): Promise<boolean> {
-  const keys = writes.map((write) => write.parts.idempotencyKey ?? wire.randomId());
+async function sendChunk(session: Session, entries: Entry[], errors: (OmbakError | null)[]): Promise<boolean> {
   const outcome = new Outcome();
   const results = new Map<number, OmbakError | null>();
   const review = (body: Body) => {
+    if (body.results.length !== entries.length) return noResponse("the response lacks the results of some writes");
     let transient: OmbakError | undefined;
     for (const [index, result] of (body.results as Body[]).entries()) {
-      const error = result.error ? writes[index].explain(result.error) : null;
+      const error = result.error ? entries[index].write.explain(problem(result.error)) : null;
       if (error) outcome.note(error);
       if (error instanceof Unavailable) transient = error;
       else if (results.get(index) !== null) results.set(index, error);
     }
     return transient;
   };
-  const body = { writes: writes.map((write, at) => ({ ...write.entry(), idempotency_key: keys[at] })) };
-  const target = writes[0].parts.place.path("write") + wire.query({ final: true, ignore_absent: true });
+  const body = `{"writes":[${entries.map((entry) => entry.json).join(",")}]}`;
+  const target = `${entries[0].write.parts.place.prefix}/write${BATCH_QUERY}`;
   let failure: OmbakError | null = null;
   try {
-    await session.send({ method: "POST", target, body, outcome, review });
+    await session.send({ method: "POST", target, expects: "results", body, outcome, review });
   } catch (error) {
     if (!(error instanceof OmbakError)) throw error;
     failure = error.cause instanceof OmbakError ? error.cause : error;
   }
-  for (const [index, key] of keys.entries()) {
+  for (const [index, { idempotencyKey }] of entries.entries()) {
     const error = results.has(index) ? results.get(index) : failure;
-    errors.push(error ? outcome.conclude(error, key) : null);
+    errors.push(error ? outcome.conclude(error, idempotencyKey) : null);
   }
   return failure === null;
 }

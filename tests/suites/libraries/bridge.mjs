@@ -7,6 +7,6 @@ import { tag, untag } from "./tagged.mjs";
 const maps = new Ombak(process.argv[2]).maps("values");
 for await (const line of createInterface({ input: process.stdin })) {
   const [method, key, value] = JSON.parse(line);
-  const item = await maps[method](key, untag(value));
+  const item = await maps[method](key, untag(value), method === "put" ? { overwrite: true } : undefined);
   console.log(JSON.stringify(tag(item?.value ?? null)));
 }

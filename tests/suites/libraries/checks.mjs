@@ -3,7 +3,7 @@
 import * as ombak from "ombak";
 import { tag, untag } from "./tagged.mjs";
 
-const { Ombak, add, exists, field, increment, missing, remove, unchanged, unset } = ombak;
+const { Ombak, add, append, exists, field, increment, missing, remove, unchanged, unset } = ombak;
 
 function equal(found, expected, what = "") {
   const [one, other] = [found, expected].map((value) => JSON.stringify(tag(value)));
@@ -38,18 +38,31 @@ function lossy(url, lost, options) {
 }
 
 const checks = {
-  async vectors(db, { url, vectors }) {
+  async vectors(db, { vectors }) {
     const maps = db.maps("vectors");
-    for (const [number, { name, stored, update, edit, fields, value }] of JSON.parse(vectors).cases.entries()) {
-      const key = String(number);
-      const put = { method: "PUT", headers: { "Content-Type": "application/json" }, body: JSON.stringify({ value: stored }) };
-      if (stored) equal((await fetch(`${url}/v1/types/maps/buckets/vectors/keys/${key}`, put)).status, 204);
-      if (update) await maps.update(key, untag(update));
-      if (edit) await maps.put(key, Object.assign((await maps.get(key)).value, untag(edit)));
-      const item = await maps.get(key);
-      equal(item.raw.value, fields, name);
+    for (const [number, { name, value, document }] of JSON.parse(vectors).cases.entries()) {
+      await maps.put(String(number), untag(value));
+      const item = await maps.get(String(number));
+      equal(JSON.parse(JSON.stringify(item.raw.value, (_, it) => (typeof it === "bigint" ? Number(it) : it))), document, name);
       equal(item.value, value, name);
     }
+  },
+
+  async listsAndObjects(db) {
+    const maps = db.maps("lists");
+    await maps.put("k", { tags: ["a", "b"], card: { number: 1 }, n: 4.35, seen: new Set("x") });
+    await failure(ombak.NotApplied, () => maps.update("k", { tags: add("c") }), "has the type list");
+    const changes = { tags: append("c").remove("a"), card: ombak.replace({ name: "Bo" }), n: increment(-4), at: ombak.now() };
+    const { at, ...rest } = (await maps.updateAndGet("k", changes, { require: field("n").oneOf([1, 4.35]) })).value;
+    equal([at instanceof Date, JSON.stringify(rest)], [true, '{"card":{"name":"Bo"},"n":0.35,"seen":["x"],"tags":["b","c"]}']);
+  },
+
+  async largeValues(db) {
+    const objects = db.objects("large");
+    const records = Array.from({ length: 200_000 }, () => ({ a: "1234567890123456", b: "4e123", c: "x" }));
+    await objects.put("json", records);
+    await objects.put("bytes", new Uint8Array(4 << 20).fill(255));
+    equal([(await objects.get("json")).value.length, (await objects.get("bytes")).value.length], [records.length, 4 << 20]);
   },
 
   async contexts(db) {
@@ -61,10 +74,12 @@ const checks = {
     await failure(ombak.ConditionFailed, () => maps.put("k", read.value));
     await failure(ombak.ConditionFailed, () => maps.put("k", {}, { context: null }));
     await failure(TypeError, () => db.maps("other").update("k", {}, { context: read }), "belongs to");
-    await failure(TypeError, () => maps.update("k", { a: { n: 1 } }, { context: read }), "cannot assign");
+    await failure(ombak.NotApplied, () => maps.update("k", { a: { n: 1 } }, { context: read }), "cannot assign");
     await failure(TypeError, () => maps.update("k", read.value), "use put");
     await failure(TypeError, () => maps.put("k", read), "not the item");
-    for (const key of ["k", "k"]) await db.maps("archive").put(key, read.value);
+    await db.maps("archive").put("k", read.value);
+    await failure(ombak.ConditionFailed, () => maps.put("k", structuredClone(read.value)), "overwrite: true");
+    await db.maps("archive").put("k", read.value, { overwrite: true });
     equal((await maps.get("k")).value, { tags: new Set("a"), note: "new" });
     await maps.put("copy", read.value);
     await maps.delete("k");
@@ -79,12 +94,12 @@ const checks = {
     holding.push(field("s").equals("7"), field("f").equals(true), field("tags").contains("t"), field("tags").lacks("u"));
     await maps.update("k", {}, { require: [...holding, unchanged(item)] });
     for (const [message, condition] of [
-      ["n must be at least 3", field("n").atLeast(3)],
-      ["a.x must be at most 1.5", number.atMost(1.5)],
-      ["f must equal", field("f").equals("x")],
-      ["s must be a set", field("s").lacks("u")],
-      ["s must equal true", field("s").equals(true)],
-      ["a must be missing", field("a").missing()],
+      ["n at_least 3", field("n").atLeast(3)],
+      ["a.x at_most 1.5", number.atMost(1.5)],
+      ["f equals", field("f").equals("x")],
+      ["s lacks", field("s").lacks("u")],
+      ["s equals true", field("s").equals(true)],
+      ["a exists false", field("a").missing()],
       ["", unchanged(item)],
       ["", missing()],
     ]) {
@@ -105,15 +120,14 @@ const checks = {
       ["atMost", 0, ["zero", "counter", "null"]],
       ["equals", false, ["false"]],
       ["equals", null, ["null"]],
-      ["lacks", "b", ["set"]],
+      ["lacks", "b", ["set", "list"]],
     ]) {
       for (const name of Object.keys(values)) {
         const update = () => maps.update("k", {}, { require: field(name)[test](operand) });
-        await (holding.includes(name) ? update() : failure(ombak.ConditionFailed, update, `${name} must`));
+        await (holding.includes(name) ? update() : failure(ombak.ConditionFailed, update, name));
       }
     }
     await maps.update("k", {}, { require: Array(20).fill(field("zero").equals(0)) });
-    // Another client leaves the flag that marks the digits as a string.
     const body = JSON.stringify({ update: { digits_register: "none" } });
     await fetch(`${url}/v1/types/maps/buckets/types/keys/k`, { method: "POST", headers: { "Content-Type": "application/json" }, body });
     equal((await maps.updateAndGet("k", {}, { require: field("digits").equals("none") })).value.digits, "none");
@@ -172,14 +186,14 @@ const checks = {
       accounts.prepareCheck("frozen", { require: missing() }),
     ];
     for (const idempotencyKey of ["order-17", "order-17"]) await db.transaction(transfer, { idempotencyKey });
-    equal((await failure(ombak.ConditionFailed, () => db.transaction(transfer), "must be at least 30")).entry, 1);
+    equal((await failure(ombak.ConditionFailed, () => db.transaction(transfer), "at_least 30")).entry, 1);
     const items = await accounts.getMany(["ann", "bob", "frozen"], { atomic: true });
     equal(items.map((item) => item && item.value.balance), [20, 30, null]);
   },
 
   async batchesAndListings(db) {
     const maps = db.maps("a/b ?");
-    const odd = [".", "..", "base64:eA==", "a/b%2F +&;#", "é", "\udcff"];
+    const odd = [".", "..", "base64:eA==", "a/b%2F +&;#", "x/../0", "é", "\udcff"];
     const keys = [...Array.from({ length: 1100 }, (_, number) => String(number)), ...odd].sort();
     const writes = keys.map((key) => maps.prepareUpdate(key, { n: increment() }));
     const refused = db.maps("b").prepareDelete("k", { require: exists() });
@@ -201,22 +215,23 @@ const checks = {
     const ends = new Date("2099-01-31");
     equal((await maps.updateAndGet("ann", { ends, zip: "80571" })).expiresAt, ends);
     equal(await maps.updateAndGet("bob", { ends: new Date("2002-01-31"), zip: "80571" }), null);
-    for (const time of [null, 1.9e9, "never"]) await failure(RangeError, () => maps.update("ann", { ends: new Date(time) }));
-    const page = await db.search("people", "zip_register:80571", { facets: ["zip_register"], consistent: true });
+    for (const time of [null, 1.9e9]) await failure(ombak.NotApplied, () => maps.update("ann", { ends: new Date(time) }));
+    await failure(RangeError, () => maps.update("ann", { ends: new Date("never") }));
+    const page = await db.search("people", "zip:80571", { facets: ["zip"], consistent: true });
     equal(page.hits.map((hit) => [hit.key, hit.item.value.zip]), [["ann", "80571"]]);
-    equal(page.facets, { zip_register: [["80571", 1]] });
-    await failure(ombak.NotApplied, () => db.search("people", "zip:1"), "'zip' is not indexed");
-    equal((await db.search("people", "zip:1", { solr: true })).warnings.length, 1);
+    equal(page.facets, { zip: [["80571", 1]] });
+    await failure(ombak.NotApplied, () => db.search("people", "zip:1 AND zip:2 OR zip:3"), "parentheses");
+    equal((await db.search("people", "zap:1")).warnings.length, 1);
     await failure(ombak.NotApplied, () => maps.configure({ expire_after: "1h" }));
     await maps.configure({ search_index: "_dont_index_" });
     for (const name of ["people", "people"]) await db.deleteIndex(name);
   },
 
   async invalidValues(db) {
-    for (const a of [NaN, "\ud800", new Map(), new Set([1]), [new Set()], [undefined], [new Date()], () => 1]) {
-      await failure(TypeError, () => db.maps("b").update("k", { a }));
-    }
-    await failure(TypeError, () => increment(0.5));
+    const update = (a) => () => db.maps("b").update("k", { a });
+    for (const a of [NaN, "\ud800", new Map(), [undefined], () => 1]) await failure(TypeError, update(a));
+    for (const a of [new Set([1]), [new Set()]]) await failure(ombak.NotApplied, update(a));
+    await failure(ombak.NotApplied, () => db.counters("b").update("k", increment(0.5)));
   },
 
   async lostResponses(_, { url }) {
@@ -235,6 +250,40 @@ const checks = {
     equal([(await maps.get("k")).value, retries >= 7], [{ n: 5 }, true]);
   },
 
+  async replaysAndOrder(_, { url }) {
+    const lost = { count: 1 };
+    const maps = lossy(url, lost).maps("ordered");
+    equal((await failure(ombak.OmbakError, () => maps.updateAndGet("k", { n: increment() }))).code, "applied");
+    let refusals = 3;
+    const failing = (target, init) => (refusals-- > 0 ? Promise.reject(new TypeError("down")) : fetch(target, init));
+    const typing = new Ombak(url, { fetch: failing }).maps("ordered");
+    const titles = ["H", "He", "Hel", "Hell", "Hello"];
+    await Promise.all(titles.map((title) => typing.update("k", { title, all: append(title) })));
+    equal((await maps.get("k")).value, { n: 1, title: "Hello", all: titles });
+  },
+
+  async noRetryAfterSleep(_, { url }) {
+    const { now } = Date;
+    const lost = { count: 1 };
+    const maps = lossy(url, lost, { onRetry: () => (Date.now = () => now() + 86_400_000) }).maps("asleep");
+    await failure(ombak.OutcomeUnknown, () => maps.update("k", {})).finally(() => (Date.now = now));
+    equal(lost.count, 0);
+  },
+
+  async manyWatches(db) {
+    const maps = db.maps("many");
+    await maps.configure({ changes_retention_ms: "1h" });
+    const controller = new AbortController();
+    const { signal } = controller;
+    const watches = Array.from({ length: 12 }, () => maps.watch("k", { signal }));
+    equal((await Promise.all(watches.map((watch) => watch.next()))).map(({ value }) => value), watches.map(() => null));
+    const feeds = Array.from({ length: 6 }, () => maps.changes({ signal }));
+    const next = Promise.all([...watches, ...feeds].map((iterator) => iterator.next()));
+    await maps.update("k", { n: 1 });
+    equal((await next).map(({ value }) => (value.item ?? value).value.n), Array(18).fill(1));
+    await Promise.all([...watches, ...feeds].map((iterator) => iterator.return()));
+  },
+
   async finalRefusals(db) {
     const maps = db.maps("final");
     for (const idempotencyKey of ["sale", "sale"]) {
@@ -244,8 +293,8 @@ const checks = {
     }
   },
 
-  async unknownOutcomes(_, { url, deadUrl }) {
-    const write = (db, options) => db.counters("unknown").updateAndGet("k", increment(), options);
+  async unknownOutcomes(db, { url, deadUrl }) {
+    const write = (client, options) => client.counters("unknown").update("k", increment(), options);
     // A browser does not tell whether it has sent a request.
     const refused = globalThis.document ? ombak.OutcomeUnknown : ombak.Unavailable;
     await failure(refused, () => write(new Ombak(deadUrl, { timeoutMs: 3000 })));
@@ -254,9 +303,9 @@ const checks = {
     const writes = ["c", "d"].map((bucket) => hasty.counters(bucket).prepareUpdate("k", increment()));
     const { errors } = await failure(ombak.BatchError, () => hasty.batch(writes));
     equal(errors.map((error) => error.name), ["OutcomeUnknown", "NotApplied"]);
-    equal((await write(new Ombak([deadUrl, url]), { idempotencyKey })).value, 1);
-    const repeated = { idempotencyKey: errors[0].idempotencyKey };
-    equal((await new Ombak(url).counters("c").updateAndGet("k", increment(), repeated)).value, 1);
+    await write(new Ombak([deadUrl, url]), { idempotencyKey });
+    await db.counters("c").update("k", increment(), { idempotencyKey: errors[0].idempotencyKey });
+    for (const bucket of ["unknown", "c"]) equal((await db.counters(bucket).get("k")).value, 1);
   },
 
   async watches(db, { url }) {

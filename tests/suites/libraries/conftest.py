@@ -6,11 +6,13 @@ from servers import Proxy, Server
 
 @pytest.fixture
 def start(tmp_path):
-    """Starts servers, with configuration keys as keyword arguments."""
+    """Starts servers, with configuration keys as keyword arguments. The command `prepare` runs first."""
     servers = []
 
-    def start(name="data", **keys):
+    def start(name="data", prepare=(), **keys):
         servers.append(Server(tmp_path, name, keys))
+        if prepare:
+            servers[-1].ombak(*prepare)
         servers[-1].start()
         return servers[-1]
 

@@ -10,7 +10,8 @@ root=$(cd "$here/../../.." && pwd)
 # shellcheck source=tests/support/server.sh
 . "$root/tests/support/server.sh"
 need_program
-need_tools python3 node npm git openssl "${CHROMIUM:-chromium}"
+PATH=$PATH:/usr/sbin
+need_tools python3 node npm git openssl nginx "${CHROMIUM:-chromium}"
 # shellcheck source=tests/suites/clients/python_env.sh
 . "$here/../clients/python_env.sh"
 
@@ -22,7 +23,7 @@ cd "$work"
 
 python3 -m venv venv
 pip=(venv/bin/pip -q --disable-pip-version-check)
-"${pip[@]}" install pytest==9.2.0 hypothesis==6.179.0 mypy==2.5.0 httpx
+"${pip[@]}" install pytest==9.2.0 hypothesis==6.179.0 mypy==2.5.0 httpx httptools pydantic
 "${pip[@]}" wheel --no-deps source/clients/python
 "${pip[@]}" install --force-reinstall --no-deps ombak-*.whl
 

@@ -12,5 +12,6 @@ if (process.argv[3]) {
   console.log((await page.evaluate(run, site)).join("\n"));
   await browser.close();
 } else {
+  process.on("warning", (warning) => console.log(warning.message));
   console.log((await run(site)).join("\n"));
 }

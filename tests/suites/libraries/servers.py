@@ -1,4 +1,4 @@
-"""Servers, and a proxy that loses requests and responses."""
+"""Servers, nginx, and a proxy that loses requests and responses."""
 
 import contextlib
 import os
@@ -36,9 +36,12 @@ class Server:
         self.command = [os.environ["OMBAK"], "--data-dir", str(folder / name)]
         self.log = folder / f"{name}.log"
         keys = {"pbc_listen": "127.0.0.1:0", "http_listen": "127.0.0.1:0", "grpc_listen": "off", **keys}
-        if IS_CASSANDRA:
+        inherited = dict(os.environ)
+        if keys.get("store") == "embedded":
+            inherited = {name: value for name, value in inherited.items() if not name.startswith("OMBAK_CASSANDRA")}
+        elif IS_CASSANDRA:
             keys |= {"cassandra_keyspace": f"test_{zlib.crc32(bytes(folder))}", "cassandra_conditional": "cluster"}
-        self.env = os.environ | {f"OMBAK_{key.upper()}": str(value) for key, value in keys.items()}
+        self.env = inherited | {f"OMBAK_{key.upper()}": str(value) for key, value in keys.items()}
 
     def start(self):
         with self.log.open("a") as log:
@@ -59,6 +62,44 @@ class Server:
 
     def ombak(self, *arguments):
         return run(*self.command, *arguments, env=self.env)
+
+
+NGINX = """
+daemon off; master_process off; pid nginx.pid; events {}
+http {
+    access_log off; client_max_body_size 0;
+    client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .; scgi_temp_path .;
+    gzip on; gzip_types application/json; gzip_min_length 1;
+    server {
+        listen 127.0.0.1:%d;
+        location /db/ { proxy_pass %s/; proxy_http_version 1.1; error_page 502 =200 /page; }
+        location = /page { default_type text/html; return 200 "<p>We will be back soon"; }
+    }
+}
+"""
+
+
+class Nginx:
+    """Serves under a path prefix, compresses, and replaces its own errors with a page that has the status 200."""
+
+    def __init__(self, server, folder):
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            self.port = free.getsockname()[1]
+        self.url = f"http://127.0.0.1:{self.port}/db"
+        (folder / "nginx.conf").write_text(NGINX % (self.port, server.url))
+        self.process = subprocess.Popen(["nginx", "-p", folder, "-c", "nginx.conf", "-e", "nginx.log"])
+
+    def __enter__(self):
+        def listens():
+            with socket.socket() as probe:
+                return probe.connect_ex(("127.0.0.1", self.port)) == 0
+
+        wait_until("nginx listens", listens)
+        return self
+
+    def __exit__(self, *_):
+        self.process.kill()
+        self.process.wait()
 
 
 class Proxy(socketserver.ThreadingTCPServer):

@@ -1,11 +1,12 @@
 // The notation of clients/vectors.json for values that JSON lacks. tagged.py is the same for Python.
 
-import { Siblings, add, increment, unset } from "ombak";
+import { Decimal, Siblings, add, increment, unset } from "ombak";
 
 const readers = {
   $set: (members) => new Set(members),
   $int: BigInt,
   $float: Number,
+  $decimal: (text) => new Decimal(text),
   $bytes: (text) => Uint8Array.from(atob(text), (it) => it.charCodeAt(0)),
   $date: (text) => new Date(text),
   $increment: (amount) => increment(untag(amount)),
@@ -31,6 +32,7 @@ export function tag(value) {
   if (value instanceof Set) return { $set: [...value].sort() };
   if (value instanceof Siblings) return { $siblings: tag(value.values) };
   if (value instanceof Uint8Array) return { $bytes: btoa(String.fromCharCode(...value)) };
+  if (value instanceof Decimal) return { $decimal: value.text };
   if (value instanceof Date) return { $date: value.toISOString() };
   if (typeof value === "bigint") return { $int: String(value) };
   if (typeof value === "number" && Math.abs(value) >= 2 ** 53) return { $float: value.toExponential() };

@@ -2,12 +2,13 @@
 
 from base64 import b64decode, b64encode
 from datetime import datetime
+from decimal import Decimal
 
 from ombak import Siblings, add, increment, unset
 
 READERS = {
-    "$set": set, "$int": int, "$float": float, "$bytes": b64decode, "$date": datetime.fromisoformat,
-    "$increment": lambda amount: increment(untag(amount)), "$unset": lambda _: unset(),
+    "$set": set, "$int": int, "$float": float, "$decimal": Decimal, "$bytes": b64decode,
+    "$date": datetime.fromisoformat, "$increment": lambda amount: increment(untag(amount)), "$unset": lambda _: unset(),
 }
 
 
@@ -34,6 +35,10 @@ def tag(value):
         return {"$siblings": tag(value.values)}
     if isinstance(value, bytes):
         return {"$bytes": b64encode(value).decode()}
+    if isinstance(value, datetime):
+        return {"$date": value.isoformat(timespec="milliseconds").replace("+00:00", "Z")}
+    if hasattr(value, "text") and Decimal(value.text) != Decimal(repr(value)):
+        return {"$decimal": value.text}
     if isinstance(value, int | float) and abs(value) >= 2**53:
         return {"$int": str(value)} if isinstance(value, int) else {"$float": repr(value)}
     return value

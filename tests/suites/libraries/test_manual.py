@@ -91,12 +91,18 @@ def test_the_device_shadow(server):
 
 TYPED = """
 from typing_extensions import assert_type
+from dataclasses import dataclass
 from ombak import AsyncOmbak, Blocking, Item, Map, Maps, Ombak, increment
+
+@dataclass
+class Cart:
+    total: int
 
 async def use(blocking: Ombak, db: AsyncOmbak) -> None:
     maps: Maps[Blocking] = blocking.maps("b")
     assert_type(maps.get("k"), Map | None)
     assert_type(await db.counters("b").update_and_get("k", increment()), Item[int] | None)
+    assert_type(blocking.maps("b", model=Cart).get("k"), Item[Cart] | None)
     async for change in db.maps("b").changes():
         assert_type(change.item, Map | None)
     maps.update("k", {}, requires=[])  # type: ignore[call-arg]
@@ -109,14 +115,17 @@ def test_mypy_knows_the_blocking_and_async_signatures():
 
 
 SHAPED = """
-import { Ombak, add, increment, unset } from "ombak";
+import { Ombak, add, append, increment, now, replace, unset } from "ombak";
 interface Address { city: string }
-interface Cart { total: number; tags: Set<string>; address?: Address; ends: string }
+interface Cart { total: number; tags: Set<string>; address?: Address; ends: Date; lines: Address[] }
 declare const address: Address;
 const db = new Ombak("http://127.0.0.1:1");
 const carts = db.maps<Cart>("b");
 carts.update("k", { total: increment(), tags: add("a"), address, ends: new Date() });
-carts.update("k", { address: unset() });
+carts.update("k", { address: unset(), ends: now(), lines: append(address) });
+carts.update("k", { address: replace(address) });
+// @ts-expect-error
+carts.update("k", { lines: append(1) });
 db.maps("b").update("k", { address, total: increment() });
 // @ts-expect-error
 carts.update("k", { totl: 1 });
@@ -130,3 +139,5 @@ carts.put("k", { total: 1 });
 def test_tsc_checks_changes_against_the_shape_of_a_map():
     Path("shaped.mts").write_text(SHAPED)
     run(*TSC, "shaped.mts")
+    Path("shaped.ts").write_text(SHAPED)
+    run(*TSC, "--module", "commonjs", "shaped.ts")

@@ -19,6 +19,7 @@ from ombak import (
     unchanged,
     unset,
 )
+from servers import Nginx
 
 
 class Blocked:
@@ -64,9 +65,10 @@ def connect(request):
     loop.close()
 
 
-@pytest.fixture
-def db(connect, server):
-    return connect(server.url)
+@pytest.fixture(params=["direct", "nginx"])
+def db(request, connect, server, tmp_path):
+    with Nginx(server, tmp_path) if request.param == "nginx" else nullcontext(server) as front:
+        yield connect(front.url)
 
 
 def test_a_context_limits_removals_and_guards_a_put(db):
@@ -81,12 +83,14 @@ def test_a_context_limits_removals_and_guards_a_put(db):
         maps.put("k", {}, context=None)
     with pytest.raises(ValueError, match="belongs to"):
         db.maps("other").update("k", {}, context=read)
-    with pytest.raises(ValueError, match="cannot assign"):
+    with pytest.raises(ombak.NotApplied, match="cannot assign"):
         maps.update("k", {"a": {"n": 1}}, context=read)
     with pytest.raises(TypeError, match="use put"):
         maps.update("k", read)
-    for _ in range(2):
-        db.maps("archive").put("k", read)
+    db.maps("archive").put("k", read)
+    with pytest.raises(ombak.ConditionFailed, match="overwrite=True"):
+        db.maps("archive").put("k", {**read, "note": "copied"})
+    db.maps("archive").put("k", read, overwrite=True)
     assert maps.get("k") == {"tags": {"a"}, "note": "new"}
     maps.put("copy", read)
     maps.delete("k")
@@ -99,12 +103,13 @@ def test_conditions(db):
     number = field("a", "x")
     holding = [field("n").equals(2), field("none").at_most(0), number.equals(2), number.at_least(1.5),
                field("s").equals("7"), field("f").equals(True), field("tags").contains("t"), field("tags").lacks("u"),
-               field("none").missing(), unchanged(item)]
+               field("none").missing(), field("a.x").exists(), field("s").not_equals(7), number.one_of(1, 2),
+               number.one_of([1, 2]), number.greater_than(1), number.less_than(3), unchanged(item)]
     maps.update("k", {}, require=holding)
     failing = {
-        "n must be at least 3": field("n").at_least(3), "a.x must be at most 1.5": number.at_most(1.5),
-        "f must equal 'x'": field("f").equals("x"), "s must be a set": field("s").lacks("u"),
-        "s must equal True": field("s").equals(True), "a must be missing": field("a").missing(),
+        "n at_least 3": field("n").at_least(3), "a.x at_most 1.5": number.at_most(1.5),
+        "f equals": field("f").equals("x"), "s lacks": field("s").lacks("u"),
+        "s equals true": field("s").equals(True), "a exists false": field("a").missing(),
     }
     for message, condition in [*failing.items(), (None, unchanged(item)), (None, missing())]:
         with pytest.raises(ombak.ConditionFailed, match=message):
@@ -123,13 +128,12 @@ def test_a_condition_fails_for_a_value_of_another_type(db, server):
               "text": "null", "digits": "0", "list": []}
     maps.update("k", values)
     cases = [("at_most", 0, ["zero", "counter", "null"]), ("equals", False, ["false"]), ("equals", None, ["null"]),
-             ("lacks", "b", ["set"])]
+             ("lacks", "b", ["set", "list"])]
     for test, operand, holding in cases:
         for name in values:
-            with nullcontext() if name in holding else pytest.raises(ombak.ConditionFailed, match=f"{name} must"):
+            with nullcontext() if name in holding else pytest.raises(ombak.ConditionFailed, match=f"{name} {test}"):
                 maps.update("k", {}, require=getattr(field(name), test)(operand))
     maps.update("k", {}, require=[field("zero").equals(0)] * 20)
-    # Another client leaves the flag that marks the digits as a string.
     server.ombak("update", "maps/b", "k", '{"update": {"digits_register": "none"}}')
     assert maps.update_and_get("k", {}, require=field("digits").equals("none"))["digits"] == "none"
 
@@ -202,7 +206,7 @@ def test_transactions(db):
     ]
     for _ in range(2):
         db.transaction(transfer, idempotency_key="order-17")
-    with pytest.raises(ombak.ConditionFailed, match="balance must be at least 30") as failed:
+    with pytest.raises(ombak.ConditionFailed, match="balance at_least 30") as failed:
         db.transaction(transfer)
     assert failed.value.entry == 1
     assert accounts.get_many(["ann", "bob", "frozen"], atomic=True) == [{"balance": 20}, {"balance": 30}, None]
@@ -237,15 +241,16 @@ def test_deadlines_and_search(db):
     end = datetime(2099, 1, 31, tzinfo=UTC)
     assert maps.update_and_get("ann", {"ends": end, "zip": "80571"}).expires_at == end
     assert maps.update_and_get("bob", {"ends": end.replace(year=2002), "zip": "80571"}) is None
-    for unset_time in [end.replace(year=1970), end.replace(tzinfo=None)]:
-        with pytest.raises(ValueError):
+    for error, unset_time in [(ombak.NotApplied, end.replace(year=1970)), (ValueError, end.replace(tzinfo=None))]:
+        with pytest.raises(error):
             maps.update("ann", {"ends": unset_time})
-    page = db.search("people", "zip_register:80571", facets=["zip_register"], consistent=True)
+    assert db.search("people", "zip_register:80571", consistent=True).total == 1
+    page = db.search("people", "zip:80571", facets=["zip"])
     assert [(hit.key, hit.item["zip"]) for hit in page.hits] == [("ann", "80571")]
-    assert page.facets == {"zip_register": [("80571", 1)]}
-    with pytest.raises(ombak.OmbakError, match="'zip' is not indexed"):
-        db.search("people", "zip:1")
-    assert db.search("people", "zip:1", solr=True).warnings
+    assert page.facets == {"zip": [("80571", 1)]}
+    with pytest.raises(ombak.NotApplied, match="parentheses"):
+        db.search("people", "zip:1 AND zip:2 OR zip:3")
+    assert db.search("people", "zap:1").warnings
     with pytest.raises(ombak.NotApplied):
         maps.configure(expire_after="1h")
     maps.configure(search_index="_dont_index_")
@@ -254,9 +259,50 @@ def test_deadlines_and_search(db):
 
 
 @pytest.mark.parametrize("value", [float("nan"), "\ud800", {1: 2}, {1}, [{"a"}], object()])
-def test_a_value_that_cannot_be_stored_is_refused(value):
-    with pytest.raises((TypeError, ValueError)):
-        ombak.Ombak("http://127.0.0.1:1").maps("b").prepare_update("k", {"a": value})
+def test_a_value_that_cannot_be_stored_is_refused(value, server):
+    maps = ombak.Ombak(server.url).maps("b")
+    with pytest.raises((TypeError, ValueError, ombak.NotApplied)):
+        maps.update("k", {"a": value})
+    assert maps.get("k") is None
+
+
+def test_operations_on_lists_and_objects(db):
+    maps = db.maps("b")
+    maps.put("k", {"tags": ["a", "b"], "card": {"number": 1, "name": "Ann"}, "n": 4.35})
+    for wrong in [{"tags": add("c")}, {"tags": {"0": increment()}}, {"card.number": unset()}]:
+        with pytest.raises(ombak.NotApplied):
+            maps.update("k", wrong)
+    changes = {"tags": ombak.append("c").remove("a"), "card": ombak.replace({"name": "Bo"}), "n": increment(-4)}
+    assert maps.update_and_get("k", changes) == {"tags": ["b", "c"], "card": {"name": "Bo"}, "n": 0.35}
+
+
+def test_an_outdated_context_never_overwrites_a_plain_object(db):
+    objects = db.objects("b")
+    objects.put("k", 1)
+    old = objects.get("k")
+    objects.put("k", 2, context=old)
+    with pytest.raises(ombak.ConditionFailed):
+        objects.put("k", 3, context=old)
+    assert objects.get("k").value == 2
+
+
+def test_a_used_idempotency_key_is_not_reported_as_not_applied(db):
+    maps = db.maps("b")
+    maps.update_and_get("k", {"paid": 1}, idempotency_key="payment")
+    for amount, code in [(1, "applied"), (2, "idempotency_key_reused")]:
+        with pytest.raises(ombak.OmbakError) as failed:
+            maps.update_and_get("k", {"paid": amount}, idempotency_key="payment")
+        assert (type(failed.value), failed.value.code) == (ombak.OmbakError, code)
+
+
+def test_get_many_splits_a_response_that_is_too_large(connect, start):
+    maps = connect(start(frame_size_bytes_max=100_000).url).maps("b")
+    keys = list("abcdefgh")
+    for key in keys:
+        maps.put(key, {"text": key * 40_000})
+    assert [item["text"][0] for item in maps.get_many(keys)] == keys
+    with pytest.raises(ValueError, match="too long"):
+        maps.get("é" * 20_000)
 
 
 def test_a_lost_request_or_response_is_applied_once(connect, proxy):
@@ -299,8 +345,8 @@ def test_errors_tell_an_unknown_outcome_from_a_write_that_was_not_applied(connec
         proxy.lose("response", 0)
         db = connect([dead_url, proxy.url])
         for bucket, error in [("b", unknown.value), ("c", failed.value.errors[0])]:
-            item = db.counters(bucket).update_and_get("k", increment(), idempotency_key=error.idempotency_key)
-            assert item.value == 1
+            db.counters(bucket).update("k", increment(), idempotency_key=error.idempotency_key)
+            assert db.counters(bucket).get("k").value == 1
 
 
 def test_a_watch_reconnects_and_fetches_large_objects(connect, proxy, server):

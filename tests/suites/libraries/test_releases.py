@@ -2,10 +2,12 @@
 
 import gzip
 import json
+import os
 import sys
 from pathlib import Path
 
 import pytest
+from ombak import Ombak
 from servers import ROOT, run
 from tagged import strict
 
@@ -25,3 +27,13 @@ def test_released_values_are_read_as_the_released_libraries_read_them(release, s
         results = json.loads(run(*reader, server.url, input=json.dumps(recorded["calls"])))
         for call, found, expected in zip(recorded["calls"], results, recorded[language], strict=True):
             assert strict(found) == strict(expected), (language, call)
+
+
+def test_the_released_python_library_keeps_working_beside_the_new_one(server, tmp_path):
+    run("git", "-C", ROOT, "archive", "-o", tmp_path / "old.tar", "dea43b5b:clients/python/src")
+    run("tar", "-xf", tmp_path / "old.tar", "-C", tmp_path)
+    value = {"n": 1.5, "digits": "80571", "list": [1, {"$a": None}], "null": None, "in": {"n": 7}}
+    writes = [["maps", "maps", "b", method, method, value, {}] for method in ["put", "update"]]
+    writes.append(["maps", "maps", "b", "update", "update", {"n": {"$increment": 1}}, {}])
+    run(*READERS["python"], server.url, input=json.dumps(writes), env=os.environ | {"PYTHONPATH": str(tmp_path)})
+    assert Ombak(server.url).maps("b").get_many(["put", "update"]) == [value, value | {"n": 2.5}]

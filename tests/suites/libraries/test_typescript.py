@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from ombak import NotApplied, Ombak, Unavailable, increment
-from servers import IS_CASSANDRA, ROOT, run
+from servers import IS_CASSANDRA, ROOT, Nginx, run
 
 
 def run_checks(server, *page):
@@ -25,6 +25,11 @@ def run_checks(server, *page):
 @pytest.mark.both_stores
 def test_in_node(server):
     run_checks(server)
+
+
+def test_in_node_behind_nginx(server, tmp_path):
+    with Nginx(server, tmp_path) as nginx:
+        run_checks(nginx)
 
 
 def test_in_chromium(start):

@@ -3,13 +3,19 @@
 import json
 import os
 import subprocess
+from dataclasses import asdict, dataclass
+from datetime import date, datetime
+from decimal import Decimal
+from enum import Enum
 from itertools import count
+from uuid import UUID
 
 import httpx
+import pydantic
 import pytest
-from hypothesis import HealthCheck, given, seed, settings
+from hypothesis import HealthCheck, assume, given, seed, settings
 from hypothesis import strategies as st
-from ombak import Ombak, add, increment
+from ombak import Ombak, add, increment, now, to_json
 from servers import ROOT, run
 from tagged import strict, tag, untag
 
@@ -18,19 +24,78 @@ from tagged import strict, tag, untag
 def test_python_follows_the_vectors(server):
     maps = Ombak(server.url).maps("vectors")
     for number, case in enumerate(json.loads((ROOT / "clients/vectors.json").read_text())["cases"]):
-        key = str(number)
-        if "stored" in case:
-            url = f"{server.url}/v1/types/maps/buckets/vectors/keys/{key}"
-            httpx.put(url, json={"value": case["stored"]}).raise_for_status()
-        if "update" in case:
-            maps.update(key, untag(case["update"]))
-        if "edit" in case:
-            item = maps.get(key)
-            item.update(untag(case["edit"]))
-            maps.put(key, item)
-        item = maps.get(key)
-        assert strict(item.raw["value"]) == strict(case["fields"]), case["name"]
+        maps.put(str(number), untag(case["value"]))
+        item = maps.get(str(number))
+        assert strict(item.raw["value"]) == strict(case["document"]), case["name"]
         assert strict(tag(item)) == strict(case["value"]), case["name"]
+
+
+def test_both_libraries_write_back_every_digit_that_they_have_read(server):
+    url = f"{server.url}/v1/types/maps/buckets/values/keys/k?document=true"
+    value = '{"n":[0.10000000000000000000001,1e399],"time":{"$time":"2030-01-31T12:00:00.123456789Z"}}'
+    httpx.put(url, content=f'{{"value":{value}}}', headers={"Content-Type": "application/json"}).raise_for_status()
+    maps = Ombak(server.url).maps("values")
+    maps.put("k", maps.get("k"))
+    script = """import { Ombak } from "ombak";
+        const maps = new Ombak(process.argv[1]).maps("values");
+        await maps.put("k", (await maps.get("k")).value);"""
+    run("node", "--input-type=module", "-e", script, server.url)
+    assert value in httpx.get(url).text
+
+
+class State(Enum):
+    OPEN = "open"
+
+
+@dataclass
+class Line:
+    price: Decimal
+    id: UUID
+
+
+@dataclass
+class Order:
+    state: State
+    day: date
+    lines: list[Line]
+    paid: datetime | None = None
+
+
+def test_python_stores_its_own_types_and_reads_them_into_a_model(server):
+    db = Ombak(server.url)
+    order = Order(State.OPEN, date(1990, 1, 31), [Line(Decimal("0.1000000000000000000001"), UUID(int=7))])
+    orders = db.maps("b", model=Order)
+    orders.put("k", order)
+    assert orders.get("k").value == order
+    assert isinstance(orders.update_and_get("k", {"paid": now()}).value.paid, datetime)
+    model = pydantic.create_model("Model", state=State, day=date)
+    assert db.maps("b", model=model).get("k").value == model(state=State.OPEN, day=order.day)
+    db.maps("b").update("k", {"line": asdict(Line(increment(Decimal("0.1")), UUID(int=0))), "day": 5})
+    assert db.maps("b").get("k")["line"]["price"] == 0.1
+    with pytest.raises(TypeError, match="does not fit"):
+        orders.get("k")
+    db.objects("b").put("k", order, indexes={"state_bin": State.OPEN})
+    assert [item.value["day"] for item in db.objects("b").find("state_bin", "open")] == ["1990-01-31"]
+    assert json.dumps({"tags": {"a"}}, default=to_json) == '{"tags": ["a"]}'
+
+
+def test_a_pydantic_model_keeps_digits_and_aliases_and_no_put_drops_an_undeclared_name(server):
+    class Part(pydantic.BaseModel):
+        unit_price: Decimal = pydantic.Field(alias="unitPrice")
+
+    class Kit(pydantic.BaseModel):
+        parts: list[Part]
+
+    db = Ombak(server.url)
+    kits, kit = db.maps("b", model=Kit), Kit(parts=[Part(unitPrice=Decimal("0.1000000000000000000001"))])
+    kits.put("k", kit)
+    assert kits.get("k").value == kit
+    kits.put("k", kits.get("k"))
+    db.maps("b").update("k", {"parts": [{"unitPrice": 1, "note": "fragile"}]})
+    with pytest.raises(ValueError, match="parts.0.note"):
+        kits.put("k", kit, context=kits.get("k"))
+    kits.put("k", kit, context=kits.get("k"), overwrite=True)
+    assert kits.get("k").value == kit
 
 
 NAMES = st.sampled_from(["a", "b", "a_map", "", "__proto__"]) | st.text().filter(lambda name: name[:1] != "$")
@@ -44,6 +109,7 @@ OBJECTS = st.dictionaries(NAMES, VALUES, max_size=6)
 def merged(old, new):
     if not isinstance(new, dict):
         return new
+    assume(not isinstance(old, list))
     old = old if isinstance(old, dict) else {}
     return old | {name: merged(old.get(name), value) for name, value in new.items()}
 
@@ -59,7 +125,8 @@ def test_each_library_reads_the_json_that_the_other_has_written(server):
             return untag(json.loads(node.stdout.readline()))
 
         def python(method, key, value=None):
-            return maps.get(key) if method == "get" else getattr(maps, method)(key, value)
+            options = {"overwrite": True} if method == "put" else {}
+            return maps.get(key) if method == "get" else getattr(maps, method)(key, value, **options)
 
         @seed(int(os.environ.get("OMBAK_TEST_SEED", "0")))
         @settings(max_examples=300, deadline=None, database=None, suppress_health_check=list(HealthCheck))
@@ -67,10 +134,11 @@ def test_each_library_reads_the_json_that_the_other_has_written(server):
         def check(first, second, third, libraries):
             one, other = libraries
             key = next(keys)
+            both = merged(first, second)
             one("update", key, first)
             assert strict(other("get", key)) == strict(first)
             other("update", key, second)
-            assert strict(one("get", key)) == strict(merged(first, second))
+            assert strict(one("get", key)) == strict(both)
             one("put", key, third)
             assert strict(other("get", key)) == strict(third)
 

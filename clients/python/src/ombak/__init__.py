@@ -6,7 +6,7 @@
 """
 
 from ._bucket import Change
-from ._bucket_kinds import Counters, Maps, Objects, Sets
+from ._bucket_kinds import Counters, Maps, Models, Objects, Sets
 from ._client import AsyncOmbak, Hit, Ombak, SearchPage
 from ._conditions import Condition, exists, field, missing, unchanged
 from ._drivers import Async, Blocking
@@ -21,12 +21,13 @@ from ._errors import (
     Unavailable,
 )
 from ._items import Item, Map, PlainObject, Sibling
-from ._values import Siblings, add, increment, remove, unset
+from ._models import to_json
+from ._values import Siblings, add, append, increment, now, remove, replace, unset
 from ._writes import Write
 
 __all__ = [
     "Async", "AsyncOmbak", "BatchError", "Blocking", "Change", "Condition", "ConditionFailed", "Counters", "FeedGap",
-    "Hit", "Item", "Map", "Maps", "NotApplied", "Objects", "Ombak", "OmbakError", "OutcomeUnknown", "PlainObject",
-    "SearchPage", "Sets", "Sibling", "Siblings", "SiblingsError", "Unavailable", "Write", "add", "exists", "field",
-    "increment", "missing", "remove", "unchanged", "unset",
+    "Hit", "Item", "Map", "Maps", "Models", "NotApplied", "Objects", "Ombak", "OmbakError", "OutcomeUnknown",
+    "PlainObject", "SearchPage", "Sets", "Sibling", "Siblings", "SiblingsError", "Unavailable", "Write", "add",
+    "append", "exists", "field", "increment", "missing", "now", "remove", "replace", "to_json", "unchanged", "unset",
 ]

@@ -6,23 +6,22 @@ from datetime import timedelta
 from functools import partial, wraps
 from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, TypeVar, cast
 
-import httpx
-
 from . import _wire as wire
 from ._drivers import D, Emit, Notify, Receive, Steps, Stream, iterator, operation
-from ._errors import FeedGap, NotApplied, Unavailable
+from ._errors import FeedGap, NotApplied, OmbakError, Unavailable
 from ._items import Item, decode_item
-from ._session import Outcome, Request, Session, body_of, problem
+from ._session import Outcome, Request, Session, no_response, problem
 from ._wire import Json, Place
 from ._writes import BATCH_ITEMS_MAX, Context, Require, Write, send_write
 
 P = ParamSpec("P")
 T = TypeVar("T", bound=Item[Any])
 _PAGE = {"limit": BATCH_ITEMS_MAX}
-_WITH_ITEMS = {**_PAGE, "values": True, "etags": True}
+_WITH_ITEMS = {**_PAGE, "values": True, "etags": True, "document": True}
+_READ = "?etags=true&document=true"
 _POLL_SECONDS = 10
 # An idle watch receives a comment every five seconds.
-_WATCH_SILENCE_SECONDS = 10
+_WATCH_SILENCE_SECONDS = 20
 
 
 @dataclass(frozen=True)
@@ -39,15 +38,11 @@ def read_item(session: Session, place: Place, key: str, listed: Json | None = No
     if listed is not None and "too_large" not in listed and "error" not in listed:
         return decode_item(place, key, listed)
     try:
-        return _item_of(place, key, (yield from session.send(Request("GET", place.path("keys", key)))))
+        return decode_item(place, key, (yield from session.read(place.key_path(key) + _READ, "type")))
     except NotApplied as error:
         if error.code != "not_found":
             raise
     return None
-
-
-def _item_of(place: Place, key: str, response: httpx.Response) -> Item[Any] | None:
-    return decode_item(place, key, {**body_of(response), "etag": response.headers.get("ETag")})
 
 
 def sending(prepare: Callable[Concatenate[Any, P], Write[Any]]) -> operation[P, None]:
@@ -66,15 +61,17 @@ def sending_and_reading(prepare: Callable[Concatenate[Any, P], Write[T]]) -> ope
     @wraps(prepare)
     def send(bucket: Any, /, *args: P.args, **options: P.kwargs) -> Steps[T | None]:
         write = prepare(bucket, *args, **options)
-        response = yield from send_write(bucket._session, write, returns=True)
-        return cast("T | None", _item_of(write._place, write._key, response))
+        body = yield from send_write(bucket._session, write, returns=True)
+        if "replayed" in body:
+            message = "an earlier attempt has applied the write, but its result was lost: read the object instead"
+            raise OmbakError(message, "applied")
+        return cast("T | None", (yield from bucket._read(write._key, body)))
 
     return operation(send)
 
 
 class Bucket(Generic[D, T]):
     _TYPES: ClassVar[tuple[str, ...]]
-    _DEADLINE_SUFFIX: ClassVar[str] = ""
 
     def __init__(self, driver: D, session: Session, place: Place) -> None:
         self._driver: D = driver
@@ -98,13 +95,18 @@ class Bucket(Generic[D, T]):
         if isinstance(keys, str):
             raise TypeError("keys must be a list of strings")
         names = list(keys)
-        items = []
-        step = max(len(names), 1) if atomic else BATCH_ITEMS_MAX
-        for start in range(0, len(names), step):
-            chunk = names[start:start + step]
-            body = {"keys": list(map(wire.from_name, chunk)), "atomic": atomic}
-            response = yield from self._session.send(Request("POST", self._place.path("get") + "?etags=true", body))
-            for key, listed in zip(chunk, body_of(response)["objects"], strict=True):
+        items: list[T | None] = []
+        step = len(names) if atomic else BATCH_ITEMS_MAX
+        while chunk := names[len(items):len(items) + step]:
+            body = wire.dump({"keys": list(map(wire.from_name, chunk)), "atomic": atomic})
+            try:
+                page = yield from self._session.send(Request("POST", self._place.path("get") + _READ, "objects", body))
+            except NotApplied as error:
+                if atomic or error.code != "too_large" or len(chunk) == 1:
+                    raise
+                step = len(chunk) // 2
+                continue
+            for key, listed in zip(chunk, page["objects"], strict=True):
                 if atomic and ("too_large" in listed or "error" in listed):
                     raise problem(listed.get("error", {"code": "too_large", "detail": f"{key!r} is too large"}))
                 items.append((yield from self._read(key, listed)))
@@ -113,7 +115,7 @@ class Bucket(Generic[D, T]):
     def _pages(self, path: str, parameters: Json, emit: Callable[[Json], Stream[Any]]) -> Stream[Any]:
         after = None
         while True:
-            page = yield from self._session.read(path + wire.query({**parameters, "after": after}))
+            page = yield from self._session.read(path + wire.query({**parameters, "after": after}), "next")
             yield from emit(page)
             if page["next"] is None:
                 return
@@ -145,23 +147,23 @@ class Bucket(Generic[D, T]):
     @iterator
     def watch(self, key: str) -> Stream[T | None]:
         """Yields the object's state now, after changes, and after each reconnect. It may skip intermediate states."""
-        request = Request("GET", self._place.path("keys", key, "watch"), wait=_WATCH_SILENCE_SECONDS, streams=True)
+        request = Request("GET", self._place.key_path(key) + "/watch?document=true", "type", streams=True)
         has_connected = False
         while True:
             try:
                 yield from self._session.send(request)
                 has_connected = True
                 received = b""
-                while (chunk := (yield Receive())) is not None:
+                while chunk := (yield Receive(_WATCH_SILENCE_SECONDS)):
                     *events, received = (received + chunk).split(b"\n\n")
                     for name, _, data in (event.partition(b"\ndata: ") for event in events):
                         if name == b"event: error":
-                            raise problem(wire.parse(data))
+                            raise problem(wire.parse(data.decode()))
                         if name == b"event: state":
-                            yield Emit((yield from self._read(key, wire.parse(data))))
-                raise Unavailable("the server has ended the watch", "no_response")
-            except httpx.RequestError as cause:
-                yield from self._session.pause(Unavailable(f"the watch was interrupted: {cause!r}", "no_response"))
+                            yield Emit((yield from self._read(key, wire.parse(data.decode()))))
+                raise no_response("the server has ended the watch")
+            except OSError as cause:
+                yield from self._session.pause(no_response(f"the watch was interrupted: {cause!r}"))
             except Unavailable as error:
                 if not has_connected:
                     raise
@@ -182,7 +184,7 @@ class Bucket(Generic[D, T]):
         while True:
             parameters = {**_WITH_ITEMS, "since": since, "prefix": prefix, "wait_ms": wait * 1000 or None}
             try:
-                page = yield from self._session.read(self._place.path("changes") + wire.query(parameters), wait)
+                page = yield from self._session.read(self._place.path("changes") + wire.query(parameters), "next", wait)
                 has_connected = True
                 for listed in page["changes"]:
                     key = wire.to_name(listed["key"])
@@ -210,21 +212,19 @@ class Bucket(Generic[D, T]):
     def prepare_delete(self, key: str, *, context: Context = None, require: Require = (),
                        idempotency_key: str | None = None) -> Write[Any]:
         """Deletes the object. With `context`, data that was written after that read stays, and fails a transaction."""
-        return Write(self._place, "DELETE", key, {}, context, require, idempotency_key)
+        return Write(self._place, "DELETE", key, "", context, require, idempotency_key)
 
     delete = sending(prepare_delete)
 
     def prepare_check(self, key: str, *, require: Require) -> Write[Any]:
         """Makes a transaction depend on an object that it does not write."""
-        return Write(self._place, None, key, {}, None, require, None)
+        return Write(self._place, None, key, "", None, require, None)
 
     @operation
     def properties(self) -> Steps[Json]:
         """Returns the bucket's properties."""
-        properties: Json = (yield from self._session.read(self._place.path("props")))["props"]
-        if isinstance(name := properties.get("expire_at_field"), str):
-            properties["expire_at_field"] = name.removesuffix(self._DEADLINE_SUFFIX)
-        return properties
+        response = yield from self._session.read(self._place.path("props") + "?document=true", "props")
+        return cast(Json, response["props"])
 
     @operation
     def configure(self, /, **properties: Any) -> Steps[None]:
@@ -235,7 +235,6 @@ class Bucket(Generic[D, T]):
         for name, value in properties.items():
             if isinstance(value, timedelta):
                 properties[name] = -(value // timedelta(milliseconds=-1))
-            elif name == "expire_at_field" and value:
-                properties[name] = value.removesuffix(self._DEADLINE_SUFFIX) + self._DEADLINE_SUFFIX
-        request = Request("PATCH", self._place.path("props"), {"props": properties}, outcome=Outcome())
-        yield from self._session.send(request)
+        target = self._place.path("props") + "?document=true"
+        body = wire.dump({"props": properties})
+        yield from self._session.send(Request("PATCH", target, None, body, outcome=Outcome()))

@@ -2,49 +2,107 @@
 
 from collections.abc import Mapping, Sequence
 from datetime import datetime
-from typing import Any
+from typing import Any, Generic, TypeVar
 
 from . import _wire as wire
-from ._bucket import Bucket, sending, sending_and_reading
-from ._drivers import D, Stream, iterator
+from ._bucket import Bucket, T, sending, sending_and_reading
+from ._conditions import Condition
+from ._drivers import D, Steps, Stream, iterator
 from ._items import Item, Map, PlainObject, is_json
-from ._values import Increment, SetChange, assigns, deadline, encode_map, encode_set_change, encode_update
+from ._models import convert, lost_names, to_json
+from ._session import Session
+from ._values import Items, Operation, decode, encode
+from ._wire import Json, Place
 from ._writes import UNREAD, Context, Require, Write
 
 Term = str | int
+M = TypeVar("M")
+
+
+def _only_increments(change: Any) -> bool:
+    if isinstance(change, dict):
+        return all(map(_only_increments, change.values()))
+    return isinstance(change, Operation) and "increment" in change._operands
+
+
+def _prepare_update(bucket: Bucket[Any, T], key: str, changes: Any, context: Context, require: Require,
+                    idempotency_key: str | None) -> Write[T]:
+    if isinstance(changes, Item):
+        raise TypeError("update() takes only the changed values: to store a map that you have read, use put()")
+    change = '"update":' + encode(changes)
+    return Write(bucket._place, "POST", key, change, context, require, idempotency_key, _only_increments(changes))
+
+
+def _prepare_put(bucket: Bucket[Any, T], key: str, value: Any, context: Context, overwrite: bool, require: Require,
+                 idempotency_key: str | None) -> Write[T]:
+    if isinstance(value, Item):
+        if context is UNREAD and not overwrite and (value._place, value.key) == (bucket._place, key):
+            context = value
+        value = value.value
+    require = [require] if isinstance(require, Condition) else list(require or ())
+    only_creates = context is UNREAD and not overwrite and not any(condition._tag for condition in require)
+    context = None if only_creates else context
+    write: Write[T] = Write(bucket._place, "PUT", key, '"value":' + encode(value), context, require, idempotency_key)
+    if only_creates:
+        write._advice = "a put without a context only creates: pass the item you read as context, or overwrite=True"
+    return write
 
 
 class Maps(Bucket[D, Map]):
     """A bucket of maps."""
 
     _TYPES = ("map",)
-    _DEADLINE_SUFFIX = "_register"
+
+    def prepare_update(self, key: str, changes: Any, *, context: Context = None, require: Require = (),
+                       idempotency_key: str | None = None) -> Write[Map]:
+        """Changes the named values, also inside nested dicts, and keeps all others. It creates a missing map.
+
+        A change is a new value, `increment`, `add`, `append`, `remove`, `replace`, `unset` or `now`. With `context`,
+        removals affect only what that read has seen, and the update cannot assign values.
+        """
+        return _prepare_update(self, key, changes, context, require, idempotency_key)
+
+    def prepare_put(self, key: str, value: Any, *, context: Context = UNREAD, overwrite: bool = False,
+                    require: Require = (), idempotency_key: str | None = None) -> Write[Map]:
+        """Creates a map, or replaces the map that `context` was read from. Otherwise it raises ConditionFailed.
+
+        If `value` is the item that was read from this key, that is the default context. With `overwrite`, the put
+        replaces whatever other clients have stored.
+        """
+        return _prepare_put(self, key, value, context, overwrite, require, idempotency_key)
+
+    update = sending(prepare_update)
+    update_and_get = sending_and_reading(prepare_update)
+    put = sending(prepare_put)
+
+
+class Models(Bucket[D, Item[M]], Generic[D, M]):
+    """A bucket of maps whose values are read as a dataclass, a TypedDict or a Pydantic model. See Maps."""
+
+    _TYPES = ("map",)
+
+    def __init__(self, driver: D, session: Session, place: Place, model: type[M]) -> None:
+        super().__init__(driver, session, place)  # type: ignore[arg-type]  # mypy does not expand D in super().
+        self._model = model
+
+    def _read(self, key: str, listed: Json | None = None) -> Steps[Item[M] | None]:
+        item = yield from super()._read(key, listed)
+        return None if item is None else Item(self._place, key, item.raw, convert(item.value, self._model))
 
     def prepare_update(self, key: str, changes: Mapping[str, Any], *, context: Context = None, require: Require = (),
-                       idempotency_key: str | None = None) -> Write[Map]:
-        """Changes the named fields, also inside nested dicts, and keeps all others. It creates a missing map.
+                       idempotency_key: str | None = None) -> Write[Item[M]]:
+        return _prepare_update(self, key, changes, context, require, idempotency_key)
 
-        A change is a new value, `increment`, `add`, `remove` or `unset`. With `context`, removals affect only what
-        that read has seen, and the update cannot assign values.
-        """
-        if isinstance(changes, Map):
-            raise TypeError("update() takes only the changed fields: to store a map that you have read, use put()")
-        if context is not None and assigns(changes):
-            raise ValueError("an update with a context cannot assign values: leave it out, or require unchanged(item)")
-        return Write(self._place, "POST", key, encode_update(changes), context, require, idempotency_key)
-
-    def prepare_put(self, key: str, value: Mapping[str, Any], *, context: Context = UNREAD, require: Require = (),
-                    idempotency_key: str | None = None) -> Write[Map]:
-        """Replaces the whole map. With `context`, it raises ConditionFailed if the map has changed since that read.
-
-        If `value` is the Map that was read from this key, that is the default context. Without any context, the put
-        overwrites the changes of other clients.
-        """
-        source = context if isinstance(context, Map) else value
-        if context is UNREAD and isinstance(value, Map) and (value._place, value.key) == (self._place, key):
-            context = value
-        fields = encode_map(value, source.raw["value"] if isinstance(source, Map) else {})
-        return Write(self._place, "PUT", key, {"value": fields}, context, require, idempotency_key)
+    def prepare_put(self, key: str, value: M | Item[M], *, context: Context = UNREAD, overwrite: bool = False,
+                    require: Require = (), idempotency_key: str | None = None) -> Write[Item[M]]:
+        """Without `overwrite`, this refuses to replace an item that has names which the model does not declare."""
+        read = context if isinstance(context, Item) else value
+        if isinstance(read, Item) and not overwrite:
+            stored = read.raw["value"]
+            for name in lost_names(stored, wire.parse(encode(convert(decode(stored), self._model)))):
+                raise ValueError(f"the put would delete {name!r}, which {self._model.__name__} does not declare: "
+                                 "declare it, use update(), or pass overwrite=True")
+        return _prepare_put(self, key, value, context, overwrite, require, idempotency_key)
 
     update = sending(prepare_update)
     update_and_get = sending_and_reading(prepare_update)
@@ -56,12 +114,12 @@ class Counters(Bucket[D, Item[int]]):
 
     _TYPES = ("counter",)
 
-    def prepare_update(self, key: str, change: Increment, *, require: Require = (),
+    def prepare_update(self, key: str, change: Operation, *, require: Require = (),
                        idempotency_key: str | None = None) -> Write[Item[int]]:
         """Applies `increment`."""
-        if not isinstance(change, Increment):
+        if not (isinstance(change, Operation) and _only_increments(change)):
             raise TypeError("a counter takes increment()")
-        return Write(self._place, "POST", key, {"increment": change.amount}, None, require, idempotency_key)
+        return Write(self._place, "POST", key, encode(change._operands)[1:-1], None, require, idempotency_key, True)
 
     update = sending(prepare_update)
     update_and_get = sending_and_reading(prepare_update)
@@ -72,11 +130,15 @@ class Sets(Bucket[D, Item[set[str]]]):
 
     _TYPES = ("set", "gset")
 
-    def prepare_update(self, key: str, change: SetChange, *, context: Context = None, require: Require = (),
+    def prepare_update(self, key: str, change: Items, *, context: Context = None, require: Require = (),
                        idempotency_key: str | None = None) -> Write[Item[set[str]]]:
         """Applies `add` or `remove`. With `context`, a member that was added again after that read stays."""
-        body = {verb: members for verb, members in encode_set_change(change).items() if members or verb == "add"}
-        return Write(self._place, "POST", key, body, context, require, idempotency_key)
+        if not isinstance(change, Items):
+            raise TypeError("a set takes add() or remove()")
+        # The server applies the verbs in their order, and `remove` has already dropped earlier additions.
+        verbs = sorted(change._operands.items(), reverse=True)
+        members = wire.dump({verb: list(map(wire.from_name, members)) for verb, members in verbs})
+        return Write(self._place, "POST", key, members[1:-1], context, require, idempotency_key)
 
     update = sending(prepare_update)
     update_and_get = sending_and_reading(prepare_update)
@@ -94,7 +156,8 @@ class Objects(Bucket[D, PlainObject]):
         """Stores bytes as they are, and other values as JSON. A string is stored as text if `content_type` says so.
 
         The value replaces the siblings that `context` has seen, and by default keeps the first one's `meta` and
-        `indexes`. The name of a secondary index ends in `_bin` or `_int`.
+        `indexes`. If the bucket keeps no siblings, an outdated context raises ConditionFailed. The name of a secondary
+        index ends in `_bin` or `_int`.
         """
         for sibling in context.siblings if isinstance(context, PlainObject) else []:
             if not sibling.deleted:
@@ -102,20 +165,20 @@ class Objects(Bucket[D, PlainObject]):
                 indexes = sibling.indexes if indexes is None else indexes
         content_type = content_type or ("application/octet-stream" if isinstance(value, bytes) else "application/json")
         if not isinstance(value, bytes):
-            value = (value if isinstance(value, str) and not is_json(content_type) else wire.dump(value)).encode()
+            value = (value if isinstance(value, str) and not is_json(content_type) else encode(value, True)).encode()
         body = {
             "value": wire.from_bytes(value),
             "content_type": content_type,
             "meta": [
-                [wire.from_name(name), wire.from_name(deadline(entry) if isinstance(entry, datetime) else entry)]
+                [wire.from_name(name), wire.from_name(to_json(entry) if isinstance(entry, datetime) else entry)]
                 for name, entry in (meta or {}).items()
             ],
             "indexes": [
-                [name, wire.from_name(str(term))] for name, terms in (indexes or {}).items()
-                for term in ([terms] if isinstance(terms, Term) else terms)
+                [name, wire.from_name(wire.text_of(term))] for name, terms in (indexes or {}).items()
+                for term in (terms if isinstance(terms, list | tuple | set) else [terms])
             ],
         }
-        return Write(self._place, "PUT", key, body, context, require, idempotency_key)
+        return Write(self._place, "PUT", key, wire.dump(body)[1:-1], context, require, idempotency_key)
 
     put = sending(prepare_put)
 

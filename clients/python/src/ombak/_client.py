@@ -1,17 +1,19 @@
 """The clients, and the operations that are not tied to one bucket."""
 
+import builtins
 import ssl
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Generic
+from typing import TYPE_CHECKING, Any, Generic, overload
 
 from . import _wire as wire
 from ._bucket import read_item
-from ._bucket_kinds import Counters, Maps, Objects, Sets
+from ._bucket_kinds import Counters, M, Maps, Models, Objects, Sets
 from ._drivers import Async, Blocking, D, Steps, operation
 from ._errors import OmbakError
 from ._items import Item
 from ._session import Outcome, Request, Session
+from ._values import decode
 from ._wire import Place
 from ._writes import Write, send_batch, send_transaction
 
@@ -55,8 +57,14 @@ class _Client(Generic[D]):
         self._session = Session(urls, user, password, timeout, on_retry)
         self._driver: D = self._DRIVER(verify)
 
-    def maps(self, bucket: str, *, type: str = "maps") -> Maps[D]:
-        return Maps(self._driver, self._session, Place(type, bucket))
+    @overload
+    def maps(self, bucket: str, *, type: str = "maps") -> Maps[D]: ...
+    @overload
+    def maps(self, bucket: str, *, type: str = "maps", model: builtins.type[M]) -> Models[D, M]: ...
+    def maps(self, bucket: str, *, type: str = "maps", model: builtins.type[M] | None = None) -> Maps[D] | Models[D, M]:
+        """With `model`, the `value` of each item is an instance of that class."""
+        place = Place(type, bucket)
+        return Models(self._driver, self._session, place, model) if model else Maps(self._driver, self._session, place)
 
     def counters(self, bucket: str, *, type: str = "counters") -> Counters[D]:
         return Counters(self._driver, self._session, Place(type, bucket))
@@ -80,8 +88,8 @@ class _Client(Generic[D]):
     @operation
     def create_index(self, name: str, *, schema: str | None = None) -> Steps[None]:
         """Creates a search index, unless it exists. `configure(search_index=name)` adds a bucket to it."""
-        body = {"schema": schema} if schema else {}
-        yield from self._session.send(Request("PUT", wire.path("search", name), body, outcome=Outcome()))
+        body = wire.dump({"schema": schema} if schema else {})
+        yield from self._session.send(Request("PUT", wire.path("search", name), None, body, outcome=Outcome()))
 
     @operation
     def delete_index(self, name: str) -> Steps[None]:
@@ -95,22 +103,24 @@ class _Client(Generic[D]):
     @operation
     def search(self, index: str, query: str = "*:*", *, sort: str | None = None, start: int = 0, limit: int = 100,
                facets: Sequence[str] = (), consistent: bool = False, solr: bool = False) -> Steps[SearchPage]:
-        """Returns one page of results. A query names stored fields, as in `name_register:Ann AND tags_set:new`.
+        """Returns one page of results. A query names the values of maps, as in `name:Ann AND address.city:Ubud`.
 
         With `consistent`, the results include every write that was acknowledged before the query. A query with a
         probable mistake raises an error, unless `solr` asks for the result that Solr would return.
         """
         facet_names = [facets] if isinstance(facets, str) else list(facets)
         parameters = {"q": query, "sort": sort, "start": start, "limit": limit, "facet": facet_names,
-                      "consistent": consistent, "solr": solr, "values": True, "etags": True}
-        page = yield from self._session.read(wire.path("search", index) + wire.query(parameters))
+                      "consistent": consistent, "solr": solr, "values": True, "etags": True, "document": True}
+        page = yield from self._session.read(wire.path("search", index) + wire.query(parameters), "hits")
         hits = []
         for hit, listed in zip(page["hits"], page["objects"], strict=True):
             place = Place(wire.to_name(hit["type"]), wire.to_name(hit["bucket"]))
             key = wire.to_name(hit["key"])
             item = yield from read_item(self._session, place, key, listed)
             hits.append(Hit(place.bucket_type, place.bucket, key, hit["score"], item))
-        counts = {name: [(it["value"], it["count"]) for it in facet] for name, facet in page.get("facets", {}).items()}
+        counts = {
+            name: [(decode(it["value"]), it["count"]) for it in facet] for name, facet in page.get("facets", {}).items()
+        }
         warnings = [warning["message"] for warning in page.get("warnings", [])]
         unindexed = page.get("missing", 0) + page.get("incomplete", 0)
         return SearchPage(page["total"], hits, page["next"], counts, warnings, unindexed)
@@ -122,7 +132,7 @@ class Ombak(_Client[Blocking]):
     _DRIVER = Blocking
 
     def close(self) -> None:
-        self._driver._http.close()
+        self._driver._close()
 
     def __enter__(self) -> "Self":
         return self
@@ -137,7 +147,7 @@ class AsyncOmbak(_Client[Async]):
     _DRIVER = Async
 
     async def close(self) -> None:
-        await self._driver._http.aclose()
+        self._driver._close()
 
     async def __aenter__(self) -> "Self":
         return self

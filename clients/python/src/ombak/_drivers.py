@@ -7,37 +7,46 @@ import asyncio
 import inspect
 import os
 import ssl
+import threading
 import time
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
+from contextlib import closing, suppress
 from dataclasses import dataclass
-from functools import wraps
+from functools import cached_property, wraps
+from types import MethodType
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, overload
 
-import httpx
+from ._http import Address, AsyncConnection, Connection, Response
 
 P = ParamSpec("P")
 R = TypeVar("R")
-# Each watch and feed holds a connection, so a limit would make other requests wait for ever.
-_LIMITS = httpx.Limits(max_connections=None, max_keepalive_connections=100)
+C = TypeVar("C", Connection, AsyncConnection)
+_IDLE_CONNECTIONS_MAX = 100
 
 
 @dataclass
 class Send:
     """Returns the response. With `streams`, the body of a 200 response is left for Receive."""
 
-    method: str
-    url: str
+    address: Address
+    request: bytes
     timeout: float
-    headers: dict[str, str] | None = None
-    body: bytes | None = None
     streams: bool = False
 
-    def request(self, http: httpx.Client | httpx.AsyncClient) -> httpx.Request:
-        return http.build_request(self.method, self.url, headers=self.headers, content=self.body, timeout=self.timeout)
 
-
+@dataclass
 class Receive:
-    """Returns the next bytes of the streamed response, or None at its end."""
+    """Returns the next bytes of the streamed response, or no bytes at its end."""
+
+    timeout: float
+
+
+@dataclass
+class Wait:
+    """Passes `begin` a function that ends the wait. Does not wait if `begin` returns False. Returns that result."""
+
+    begin: Callable[[Callable[[], object]], bool]
+    timeout: float
 
 
 @dataclass
@@ -59,124 +68,183 @@ class Emit(Generic[R]):
     value: R
 
 
-Effect = Send | Receive | Sleep | Notify
+Effect = Send | Receive | Wait | Sleep | Notify
 Steps = Generator[Effect, Any, R]
 Stream = Generator[Effect | Emit[R], Any, None]
 
 
-def _emit_result(steps: Steps[R]) -> Stream[R]:
-    yield Emit((yield from steps))
+class _Driver(Generic[C]):
+    """Holds the idle connections. A connection works only in the process or event loop that has opened it."""
 
+    def __init__(self, verify: ssl.SSLContext | bool) -> None:
+        self._verify = verify
+        self._idle: dict[tuple[Any, Address], list[C]] = {}
 
-def _resume(steps: Stream[R], result: object) -> Effect | Emit[R] | None:
-    try:
-        return steps.throw(result) if isinstance(result, httpx.RequestError) else steps.send(result)
-    except StopIteration:
+    @cached_property
+    def _tls(self) -> ssl.SSLContext:
+        if isinstance(self._verify, ssl.SSLContext):
+            return self._verify
+        context = ssl.create_default_context()
+        if not self._verify:
+            context.check_hostname = False
+            context.verify_mode = ssl.CERT_NONE
+        return context
+
+    def _take(self, owner: object, address: Address) -> C | None:
+        with suppress(KeyError, IndexError):
+            while not (connection := self._idle[owner, address].pop()).is_open():
+                connection.close()
+            return connection
         return None
 
+    def _keep(self, owner: object, address: Address, connection: C, response: Response) -> None:
+        idle = self._idle.setdefault((owner, address), [])
+        if response.is_reusable and len(idle) < _IDLE_CONNECTIONS_MAX:
+            idle.append(connection)
+        else:
+            connection.close()
 
-class Blocking:
+    def _close(self, is_obsolete: Callable[[Any], bool] = lambda _: True) -> None:
+        for pool in [pool for pool in list(self._idle) if is_obsolete(pool[0])]:
+            for connection in self._idle.pop(pool, []):
+                connection.close()
+
+
+class Blocking(_Driver[Connection]):
     """The type argument of the buckets of Ombak, as in `Maps[Blocking]`."""
 
-    def __init__(self, verify: ssl.SSLContext | bool) -> None:
-        self._verify = verify
-        self._pools: dict[int, httpx.Client] = {}
+    def _send(self, send: Send, stream: list[Connection]) -> Response:
+        deadline = time.monotonic() + send.timeout
+        connection = self._take(os.getpid(), send.address)
+        connection = connection or Connection(send.address, self._tls if send.address.is_secure else None, send.timeout)
+        try:
+            response = connection.exchange(send.request, send.streams, deadline)
+        except BaseException:
+            connection.close()
+            raise
+        if send.streams and response.status == 200:
+            _replace(stream, connection)
+        else:
+            self._keep(os.getpid(), send.address, connection, response)
+        return response
 
-    @property
-    def _http(self) -> httpx.Client:
-        # After a fork, two processes must not read responses from one connection.
-        if os.getpid() not in self._pools:
-            self._pools.setdefault(os.getpid(), httpx.Client(verify=self._verify, limits=_LIMITS))
-        return self._pools[os.getpid()]
+    def _perform(self, effect: Effect, stream: list[Connection]) -> object:
+        if isinstance(effect, Notify):
+            return effect.function()
+        try:
+            if isinstance(effect, Send):
+                return self._send(effect, stream)
+            if isinstance(effect, Receive):
+                return stream[0].receive(effect.timeout)
+        except OSError as error:
+            return _Failure(error)
+        if isinstance(effect, Sleep):
+            time.sleep(effect.seconds)
+            return None
+        woken = threading.Event()
+        if has_begun := effect.begin(woken.set):
+            woken.wait(effect.timeout)
+        return has_begun
 
     def _run(self, steps: Steps[R]) -> R:
-        [result] = self._iterate(_emit_result(steps))
-        return result
+        result = None
+        with closing(steps):
+            while not isinstance(effect := _resume(steps, result), Emit):
+                result = self._perform(effect, [])
+        return effect.value  # type: ignore[no-any-return]
 
     def _iterate(self, steps: Stream[R]) -> Generator[R, None, None]:
-        stream = None
-        result: object = None
+        stream: list[Connection] = []
+        result = None
         try:
-            while effect := _resume(steps, result):
-                result = None
-                if isinstance(effect, Emit):
-                    yield effect.value
-                elif isinstance(effect, Notify):
-                    effect.function()
-                elif isinstance(effect, Sleep):
-                    time.sleep(effect.seconds)
-                else:
-                    try:
-                        if isinstance(effect, Send):
-                            if effect.streams and stream:
-                                stream.close()
-                            result = response = self._http.send(effect.request(self._http), stream=effect.streams)
-                            if effect.streams and response.status_code == 200:
-                                stream = response
-                                chunks = response.iter_bytes()
-                            else:
-                                response.read()
-                        else:
-                            result = next(chunks, None)
-                    except httpx.RequestError as error:
-                        result = error
+            while not isinstance(effect := _resume(steps, result), _Return):
+                result = (yield effect.value) if isinstance(effect, Emit) else self._perform(effect, stream)
         finally:
-            if stream:
-                stream.close()
+            _replace(stream, None)
 
 
-class Async:
+class Async(_Driver[AsyncConnection]):
     """The type argument of the buckets of AsyncOmbak, as in `Maps[Async]`."""
 
-    def __init__(self, verify: ssl.SSLContext | bool) -> None:
-        self._verify = verify
-        self._pools: dict[asyncio.AbstractEventLoop, httpx.AsyncClient] = {}
-
-    @property
-    def _http(self) -> httpx.AsyncClient:
-        # A connection works only in the event loop that has opened it.
+    async def _send(self, send: Send, stream: list[AsyncConnection]) -> Response:
         loop = asyncio.get_running_loop()
-        if loop not in self._pools:
-            for other in [other for other in list(self._pools) if other.is_closed()]:
-                self._pools.pop(other, None)
-            self._pools[loop] = httpx.AsyncClient(verify=self._verify, limits=_LIMITS)
-        return self._pools[loop]
+        deadline = time.monotonic() + send.timeout
+        idle = self._take(loop, send.address)
+        connection = idle or AsyncConnection()
+        try:
+            if not idle:
+                self._close(lambda other: other.is_closed())
+                await connection.connect(send.address, self._tls if send.address.is_secure else None, send.timeout)
+            response = await connection.exchange(send.request, send.streams, deadline)
+        except BaseException:
+            connection.close()
+            raise
+        if send.streams and response.status == 200:
+            _replace(stream, connection)
+        else:
+            self._keep(loop, send.address, connection, response)
+        return response
+
+    async def _perform(self, effect: Effect, stream: list[AsyncConnection]) -> object:
+        if isinstance(effect, Notify):
+            return await pending if inspect.isawaitable(pending := effect.function()) else None
+        try:
+            if isinstance(effect, Send):
+                return await self._send(effect, stream)
+            if isinstance(effect, Receive):
+                return await stream[0].receive(effect.timeout)
+        except OSError as error:
+            return _Failure(error)
+        if isinstance(effect, Sleep):
+            await asyncio.sleep(effect.seconds)
+            return None
+        loop = asyncio.get_running_loop()
+        woken = asyncio.Event()
+        if has_begun := effect.begin(lambda: loop.is_closed() or loop.call_soon_threadsafe(woken.set)):
+            timer = loop.call_later(effect.timeout, woken.set)
+            await woken.wait()
+            timer.cancel()
+        return has_begun
 
     async def _run(self, steps: Steps[R]) -> R:
-        [result] = [result async for result in self._iterate(_emit_result(steps))]
-        return result
+        result = None
+        with closing(steps):
+            while not isinstance(effect := _resume(steps, result), Emit):
+                result = await self._perform(effect, [])
+        return effect.value  # type: ignore[no-any-return]
 
     async def _iterate(self, steps: Stream[R]) -> AsyncGenerator[R, None]:
-        stream = None
-        result: object = None
+        stream: list[AsyncConnection] = []
+        result = None
         try:
-            while effect := _resume(steps, result):
-                result = None
-                if isinstance(effect, Emit):
-                    yield effect.value
-                elif isinstance(effect, Notify):
-                    if inspect.isawaitable(pending := effect.function()):
-                        await pending
-                elif isinstance(effect, Sleep):
-                    await asyncio.sleep(effect.seconds)
-                else:
-                    try:
-                        if isinstance(effect, Send):
-                            if effect.streams and stream:
-                                await stream.aclose()
-                            result = response = await self._http.send(effect.request(self._http), stream=effect.streams)
-                            if effect.streams and response.status_code == 200:
-                                stream = response
-                                chunks = response.aiter_bytes()
-                            else:
-                                await response.aread()
-                        else:
-                            result = await anext(chunks, None)
-                    except httpx.RequestError as error:
-                        result = error
+            while not isinstance(effect := _resume(steps, result), _Return):
+                result = (yield effect.value) if isinstance(effect, Emit) else await self._perform(effect, stream)
         finally:
-            if stream:
-                await stream.aclose()
+            _replace(stream, None)
+
+
+class _Return(Emit[Any]):
+    """The result of a generator that has ended."""
+
+
+@dataclass
+class _Failure:
+    error: OSError
+
+
+def _resume(steps: Generator[Effect | Emit[Any], Any, Any], result: object) -> Effect | Emit[Any]:
+    try:
+        return steps.throw(result.error) if isinstance(result, _Failure) else steps.send(result)
+    except StopIteration as end:
+        return _Return(end.value)
+
+
+def _replace(stream: list[C], connection: C | None) -> None:
+    """`stream` holds the connection of an iterator, if it has one."""
+    if stream:
+        stream.pop().close()
+    if connection:
+        stream.append(connection)
 
 
 D = TypeVar("D", Blocking, Async)
@@ -188,12 +256,9 @@ class Driven(Protocol[D_co]):
     def _driver(self) -> D_co: ...
 
 
-def _bind(function: Callable[..., Any], owner: Any, drive: str) -> Callable[..., Any]:
-    if owner is None:
-        return function
-
-    @wraps(function.__get__(owner))
-    def method(*args: Any, **options: Any) -> Any:
+def _method(function: Callable[..., Any], drive: str) -> Callable[..., Any]:
+    @wraps(function)
+    def method(owner: Any, /, *args: Any, **options: Any) -> Any:
         return getattr(owner._driver, drive)(function(owner, *args, **options))
 
     return method
@@ -203,25 +268,25 @@ class operation(Generic[P, R]):
     """Turns a generator of effects into a method that returns its result, or a coroutine."""
 
     def __init__(self, function: Callable[Concatenate[Any, P], Steps[R]]) -> None:
-        self._function = function
+        self._method = _method(function, "_run")
 
     @overload
     def __get__(self, owner: Driven[Blocking], _: type) -> Callable[P, R]: ...
     @overload
     def __get__(self, owner: Driven[Async], _: type) -> Callable[P, Coroutine[Any, Any, R]]: ...
     def __get__(self, owner: Any, _: type) -> Any:
-        return _bind(self._function, owner, "_run")
+        return self._method if owner is None else MethodType(self._method, owner)
 
 
 class iterator(Generic[P, R]):
     """Turns a generator of effects into a method that returns a generator, or an asynchronous one."""
 
     def __init__(self, function: Callable[Concatenate[Any, P], Stream[R]]) -> None:
-        self._function = function
+        self._method = _method(function, "_iterate")
 
     @overload
     def __get__(self, owner: Driven[Blocking], _: type) -> Callable[P, Generator[R, None, None]]: ...
     @overload
     def __get__(self, owner: Driven[Async], _: type) -> Callable[P, AsyncGenerator[R, None]]: ...
     def __get__(self, owner: Any, _: type) -> Any:
-        return _bind(self._function, owner, "_iterate")
+        return self._method if owner is None else MethodType(self._method, owner)

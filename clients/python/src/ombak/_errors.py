@@ -11,6 +11,7 @@ class OmbakError(Exception):
         self.code = code
         self.entry: int | None = None
         """The position of the write that made a transaction fail."""
+        self._outcome: str | None = None
 
 
 class NotApplied(OmbakError):

@@ -1,12 +1,11 @@
 """The results of reads."""
 
 from dataclasses import dataclass
-from datetime import datetime
 from typing import Any, Generic, TypeVar
 
 from . import _wire as wire
 from ._errors import SiblingsError
-from ._values import decode_map, decode_set, parse_or
+from ._values import decode
 from ._wire import Json, Place
 
 T_co = TypeVar("T_co", covariant=True)
@@ -22,7 +21,7 @@ class Item(Generic[T_co]):
         """The object as the JSON API returned it."""
         self.context: str = raw["context"]
         end = raw.get("expires_at")
-        self.expires_at = datetime.fromisoformat(end.replace("Z", "+00:00")) if end else None
+        self.expires_at = wire.to_time(end) if end else None
         self._value = value
 
     @property
@@ -37,7 +36,7 @@ class Map(dict[str, Any], Item[Json]):
     """A map. It is both an Item and the dict of its fields."""
 
     def __init__(self, place: Place, key: str, raw: Json) -> None:
-        dict.__init__(self, decode_map(raw["value"]))
+        dict.__init__(self, decode(raw["value"]))
         Item.__init__(self, place, key, raw, {})
 
     @property
@@ -83,7 +82,7 @@ def _sibling(raw: Json) -> Sibling:
     text = wire.from_bytes(data)
     value: Any = data
     if isinstance(text, str) and is_json(content_type):
-        value = parse_or(text, data)
+        value = wire.parse_or(text, data, wire.parse_plain)
     elif isinstance(text, str) and content_type.lower().startswith("text/"):
         value = text
     indexes: dict[str, list[str]] = {}
@@ -102,6 +101,6 @@ def decode_item(place: Place, key: str, raw: Json) -> Item[Any] | None:
         case "object":
             return PlainObject(place, key, raw)
         case "set" | "gset":
-            return Item(place, key, raw, decode_set(raw["value"]))
+            return Item(place, key, raw, set(map(wire.to_name, raw["value"])))
         case _:
             return Item(place, key, raw, int(raw["value"]))

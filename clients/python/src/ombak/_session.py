@@ -6,37 +6,50 @@ from base64 import b64encode
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from time import monotonic
-from typing import Any
-
-import httpx
+from time import monotonic, time
+from typing import TypeVar
+from urllib.parse import quote, urlsplit
 
 from . import _wire as wire
-from ._drivers import Notify, Send, Sleep, Steps
+from ._drivers import Notify, Send, Sleep, Steps, Wait
 from ._errors import ConditionFailed, NotApplied, OmbakError, OutcomeUnknown, Unavailable
-from ._values import parse_or
+from ._http import Address, NotSent, Response
+from ._order import Order, Turn
 from ._wire import Json
 
+R = TypeVar("R")
 _URL = re.compile(r"https?://([\w.-]+|\[[\w:.]+\])(:\d{1,5})?(/[^?#\s]*)?")
+_URL_BYTES_MAX = 65_534
 _PAUSE_MIN = 0.05
 _PAUSE_MAX = 1.0
 # With several servers, a former primary may still serve old data, so the choice is checked this often.
 _RECHECK_SECONDS = 1.0
-_NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
-_TRANSIENT = {"unavailable", "slow_body", "unreachable", "uncertain", "no_response"}
-_UNCERTAIN = {"uncertain", "no_response", "fault"}
-# The server has stored these refusals under the idempotency key, or gives them to every attempt.
-_FINAL = {
-    "precondition_failed", "not_present", "malformed", "invalid", "over_limit", "wrong_type", "idempotency_key_reused",
-}
 
 
 def problem(body: Json) -> OmbakError:
-    code = body["code"]
-    kinds = {"precondition_failed": ConditionFailed, "applied": OmbakError}
-    error = (Unavailable if code in _TRANSIENT else kinds.get(code, NotApplied))(body["detail"], code)
+    outcome = body.get("outcome")
+    kinds = {408: Unavailable, 412: ConditionFailed, 503: Unavailable}
+    kind = OmbakError if outcome in ("applied", "key_used") else kinds.get(body.get("status", 0), NotApplied)
+    error = kind(body["detail"], body["code"])
     error.entry = body.get("entry")
+    error._outcome = outcome
     return error
+
+
+def no_response(message: str) -> Unavailable:
+    error = Unavailable(message, "no_response")
+    error._outcome = "unknown"
+    return error
+
+
+class Deadline:
+    """Uses both clocks, because the monotonic one stops while the machine is suspended."""
+
+    def __init__(self, seconds: float) -> None:
+        self._ends = monotonic() + seconds, time() + seconds
+
+    def left(self) -> float:
+        return min(self._ends[0] - monotonic(), self._ends[1] - time())
 
 
 class Outcome:
@@ -47,10 +60,10 @@ class Outcome:
         self._is_uncertain = False
 
     def note(self, error: OmbakError) -> None:
-        self._is_uncertain |= error.code in _UNCERTAIN
+        self._is_uncertain |= error._outcome == "unknown"
 
     def conclude(self, error: OmbakError, idempotency_key: str | None = None) -> OmbakError:
-        if not self._is_uncertain or error.code in _FINAL or not isinstance(error, NotApplied):
+        if not self._is_uncertain or error._outcome == "refused" or not isinstance(error, NotApplied):
             return error
         key = idempotency_key or self.idempotency_key
         unknown = OutcomeUnknown(f"the write may have been applied: {error}", error.code, key)
@@ -62,45 +75,75 @@ class Outcome:
 class Request:
     method: str
     target: str
-    body: Any = None
-    headers: dict[str, str] | None = None
+    expects: str | None = None
+    """A member of the JSON that a successful response has. Without it, the response must have the status 204."""
+    body: str | None = None
+    headers: str = ""
     outcome: Outcome | None = None
     """Set for a write."""
     wait: float = 0
     """How long the server may stay silent on purpose."""
     streams: bool = False
-    explain: Callable[[Json], OmbakError] = problem
     review: Callable[[Json], OmbakError | None] | None = None
-    """Returns an error if a successful response is a reason to retry."""
+    """Returns an error if a successful response is a reason to retry, or to fail."""
+
+
+class _Server:
+    def __init__(self, url: str) -> None:
+        self.url = url
+        parts = urlsplit(url)
+        is_secure = parts.scheme == "https"
+        self.address = Address(parts.hostname or "", parts.port or (443 if is_secure else 80), is_secure)
+        self._prefix = quote(parts.path, safe="/%:@")
+        self._host = parts.netloc.encode("idna").decode()
+
+    def head(self, method: str, target: str) -> str:
+        return f"{method} {self._prefix}{target} HTTP/1.1\r\nHost: {self._host}\r\n"
 
 
 class Session:
     def __init__(self, urls: str | Sequence[str], user: str | None, password: str | None, timeout: float,
                  on_retry: Callable[[OmbakError], object] | None) -> None:
-        self._urls = [url.rstrip("/") for url in ([urls] if isinstance(urls, str) else urls)]
-        if not self._urls or not all(_URL.fullmatch(url) for url in self._urls):
+        urls = [url.rstrip("/") for url in ([urls] if isinstance(urls, str) else urls)]
+        if not urls or not all(_URL.fullmatch(url) for url in urls):
             raise ValueError("a server's URL must look like http://127.0.0.1:8098, without a login")
         if not 0 < timeout <= 1800:
             raise ValueError("timeout must be at most 1800 seconds, because the server forgets idempotency keys")
-        self._headers: dict[str, str] = {}
+        self._headers = ""
         if user is None and password is not None:
             raise ValueError("a password needs a user")
         if user is not None:
-            if not all(re.match(r"https:|http://(localhost|127[.0-9]+|\[::1\])([:/]|$)", url) for url in self._urls):
+            if not all(re.match(r"https:|http://(localhost|127[.0-9]+|\[::1\])([:/]|$)", url) for url in urls):
                 raise ValueError("a login needs an https:// URL")
-            self._headers["Authorization"] = "Basic " + b64encode(f"{user}:{password or ''}".encode()).decode()
+            login = b64encode(f"{user}:{password or ''}".encode()).decode()
+            self._headers = f"Authorization: Basic {login}\r\n"
         self._timeout = timeout
         self._on_retry = on_retry
-        self._url = self._urls[0]
+        self._servers = list(map(_Server, urls))
+        self._server = self._servers[0]
         self._trusted_until = 0.0
+        self._order = Order()
 
-    def read(self, target: str, wait: float = 0) -> Steps[Json]:
-        response = yield from self.send(Request("GET", target, wait=wait))
-        return body_of(response)
+    def read(self, target: str, expects: str, wait: float = 0) -> Steps[Json]:
+        return self.send(Request("GET", target, expects, wait=wait))
 
-    def send(self, request: Request) -> Steps[httpx.Response]:
-        """Returns a successful response."""
-        deadline = monotonic() + self._timeout
+    def in_order(self, turn: Turn, steps: Steps[R]) -> Steps[R]:
+        """Runs a write after the earlier writes to its keys have ended."""
+        has_earlier = self._order.enter(turn)
+        try:
+            deadline = Deadline(self._timeout)
+            while has_earlier and (yield Wait(partial(self._order.must_wait, turn), deadline.left())):
+                if deadline.left() <= 0:
+                    raise Unavailable("an earlier write to the same key has not ended in time", "unavailable")
+            return (yield from steps)
+        finally:
+            self._order.leave(turn)
+
+    def send(self, request: Request) -> Steps[Json]:
+        """Returns the body of a successful response. It has `replayed` if an earlier attempt has made the write."""
+        if len(request.target) > _URL_BYTES_MAX:
+            raise ValueError(f"the key or query is too long for a URL of {_URL_BYTES_MAX} bytes")
+        deadline = Deadline(self._timeout)
         # A lost request must leave time for another attempt, but a slow one must get longer each time.
         limit = self._timeout / 3
         pause = _PAUSE_MIN
@@ -112,9 +155,9 @@ class Session:
                 error = failure
             if request.outcome:
                 request.outcome.note(error)
-            if not isinstance(error, Unavailable) or monotonic() + pause >= deadline:
+            if not isinstance(error, Unavailable) or deadline.left() <= pause:
                 raise request.outcome.conclude(error) if request.outcome else error
-            limit *= 2 if monotonic() - began >= limit else 1
+            limit *= 2 if monotonic() - began >= 0.9 * limit else 1
             yield from self.pause(error, pause)
             pause = min(2 * pause, _PAUSE_MAX)
 
@@ -125,60 +168,65 @@ class Session:
             yield Notify(partial(self._on_retry, error))
         yield Sleep(random.uniform(seconds / 2, seconds))
 
-    def _attempt(self, request: Request, limit: float, deadline: float) -> Steps[httpx.Response]:
-        url = yield from self._choose_server(limit / 2, deadline)
-        headers = {**self._headers, **(request.headers or {})}
-        body = None
+    def _attempt(self, request: Request, limit: float, deadline: Deadline) -> Steps[Json]:
+        if len(self._servers) > 1 and monotonic() >= self._trusted_until:
+            yield from self._choose_server(limit / 2, deadline)
+        server = self._server
+        head = server.head(request.method, "/v1" + request.target) + self._headers + request.headers
+        body = b""
         if request.body is not None:
-            headers["Content-Type"] = "application/json"
-            body = wire.dump(request.body).encode()
-        timeout = _time_left(limit, deadline) + request.wait
+            body = request.body.encode()
+            head += f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n"
+        # The process may have been frozen, and the server may have forgotten the idempotency key since.
+        if (seconds := deadline.left()) <= 0:
+            raise Unavailable(f"{server.url}: the time limit has passed", "unreachable")
+        timeout = max(min(limit, seconds), _PAUSE_MIN) + request.wait
         try:
-            response: httpx.Response = yield Send(
-                request.method, f"{url}/v1{request.target}", timeout, headers, body, request.streams)
-        except httpx.RequestError as cause:
-            code = "unreachable" if isinstance(cause, _NOT_SENT) else "no_response"
-            raise Unavailable(f"{url}: {cause!r}", code) from cause
-        status = response.status_code
-        if status in (200, 204):
-            if request.review and (error := request.review(body_of(response))):
-                raise error
-            return response
-        if response.headers.get("Content-Type") == "application/problem+json":
-            raise request.explain(body_of(response))
-        # A proxy may have passed the request on.
-        if status >= 500 or status in (408, 429):
-            raise Unavailable(f"{url}: HTTP status {status}", "no_response")
-        raise NotApplied(f"{url}: HTTP status {status}: {response.text[:200]!r}", "http")
+            response = yield Send(server.address, f"{head}\r\n".encode() + body, timeout, request.streams)
+        except NotSent as cause:
+            raise Unavailable(f"{server.url}: {cause}", "unreachable") from cause
+        except OSError as cause:
+            raise no_response(f"{server.url}: {cause!r}") from cause
+        result = _result(server.url, request, response)
+        if request.review and (error := request.review(result)):
+            raise error
+        return result
 
-    def _choose_server(self, limit: float, deadline: float) -> Steps[str]:
-        if len(self._urls) == 1 or monotonic() < self._trusted_until:
-            return self._url
+    def _choose_server(self, limit: float, deadline: Deadline) -> Steps[None]:
         if self._trusted_until:
             # Concurrent requests need not repeat a routine check.
             self._trusted_until = monotonic() + _RECHECK_SECONDS
         reasons = []
-        for url in sorted(self._urls, key=lambda url: url != self._url):
+        for server in sorted(self._servers, key=lambda server: server is not self._server):
+            check = f"{server.head('GET', '/writez')}\r\n".encode()
             try:
-                response = yield Send("GET", f"{url}/writez", _time_left(limit, deadline))
-            except httpx.RequestError as cause:
-                reasons.append(f"{url}: {cause!r}")
+                response = yield Send(server.address, check, max(min(limit, deadline.left()), _PAUSE_MIN))
+            except OSError as cause:
+                reasons.append(f"{server.url}: {cause!r}")
                 continue
-            if response.status_code == 200:
-                self._url = url
+            if response.status == 200 and response.take_body().strip() == b"writable":
+                self._server = server
                 self._trusted_until = monotonic() + _RECHECK_SECONDS
-                return url
-            reasons.append(f"{url}: HTTP status {response.status_code}")
+                return
+            reasons.append(f"{server.url}: HTTP status {response.status}")
         self._trusted_until = 0
         raise Unavailable(f"no server passes /writez ({'; '.join(reasons)})", "unreachable")
 
 
-def _time_left(limit: float, deadline: float) -> float:
-    return max(min(limit, deadline - monotonic()), _PAUSE_MIN)
-
-
-def body_of(response: httpx.Response) -> Json:
-    body = parse_or(response.text, None)
-    if not isinstance(body, dict):
-        raise Unavailable(f"{response.url}: the response is not from Ombak's JSON API", "no_response")
-    return body
+def _result(url: str, request: Request, response: Response) -> Json:
+    """Accepts only the response that the route defines, because a proxy may send a page of its own."""
+    status = response.status
+    media_type = response.headers.get(b"content-type", b"").partition(b";")[0]
+    is_stream = request.streams and (status, media_type) == (200, b"text/event-stream")
+    if is_stream or (status, request.expects) == (204, None):
+        return {}
+    text = response.take_body().decode(errors="replace")
+    body = wire.parse_or(text, None)
+    if isinstance(body, dict) and status == 200 and request.expects in body:
+        return body | {"replayed": True} if b"idempotent-replayed" in response.headers else body
+    if isinstance(body, dict) and media_type == b"application/problem+json" and {"code", "detail"} <= body.keys():
+        raise problem(body)
+    # A proxy may have passed the request on.
+    if status < 300 or status >= 500 or status in (408, 429):
+        raise no_response(f"{url}: the response, with the status {status}, is not from Ombak's JSON API")
+    raise NotApplied(f"{url}: HTTP status {status}: {text[:200]!r}", "http")

@@ -1,219 +1,117 @@
-"""Converts between ordinary values and map fields (docs/coding/libraries.md#how-values-are-stored)."""
+"""Converts values to the JSON of documents and back (docs/coding/documents.md). The server checks their types."""
 
-import re
+from base64 import b64decode
 from collections.abc import Mapping
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import datetime
+from decimal import Decimal
 from typing import Any
 
 from . import _wire as wire
-from ._wire import Json
-
-KINDS = ("register", "counter", "flag", "set", "map")
-_LOOKS_LIKE_JSON = re.compile(r"null|-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?|\[.*\]", re.DOTALL)
-_DEADLINE_MIN = datetime.fromtimestamp(10**9, timezone.utc)
+from ._models import to_json
 
 
-@dataclass(frozen=True)
-class Increment:
-    amount: int
+class Operation:
+    """A change of a stored value. It is no dataclass, so that `dataclasses.asdict` keeps it."""
+
+    def __init__(self, **operands: Any) -> None:
+        self._operands = operands
 
 
-@dataclass(frozen=True)
-class SetChange:
-    added: tuple[str, ...] = ()
-    removed: tuple[str, ...] = ()
+class Items(Operation):
+    def add(self, *members: str) -> "Items":
+        return Items(**self._operands | {"add": self._operands.get("add", ()) + members})
 
-    def add(self, *members: str) -> "SetChange":
-        return SetChange(self.added + members, tuple(member for member in self.removed if member not in members))
+    def append(self, *items: Any) -> "Items":
+        return Items(**self._operands | {"append": self._operands.get("append", ()) + items})
 
-    def remove(self, *members: str) -> "SetChange":
-        return SetChange(tuple(member for member in self.added if member not in members), self.removed + members)
+    def remove(self, *items: Any) -> "Items":
+        kept = {name: tuple(it for it in old if it not in items) for name, old in self._operands.items()}
+        return Items(**kept | {"remove": kept.get("remove", ()) + items})
 
 
 @dataclass(frozen=True)
-class Unset:
-    pass
-
-
-@dataclass(frozen=True)
-class Siblings:
+class Siblings(Operation):
     """The values of a name that is stored with several types. Assigning to the name replaces them all."""
 
     values: list[Any]
+    _operands = property(lambda self: {"siblings": self.values})  # type: ignore[assignment]
 
 
-def increment(amount: int = 1) -> Increment:
-    """Adds to a counter. The amount may be negative."""
-    if not _is_integer(amount):
-        raise TypeError(f"a counter takes integers, not {amount!r}")
-    return Increment(amount)
+def increment(amount: float | Decimal = 1) -> Operation:
+    """Adds to a number. The amount may be negative, and in a map it may have a fraction."""
+    return Operation(increment=amount)
 
 
-def add(*members: str) -> SetChange:
+def add(*members: str) -> Items:
     """Adds members to a set. `add("a").remove("b")` does both in one update."""
-    return SetChange(added=members)
+    return Items(add=members)
 
 
-def remove(*members: str) -> SetChange:
-    """Removes members from a set, if they are in it."""
-    return SetChange(removed=members)
+def append(*items: Any) -> Items:
+    """Appends items to a list."""
+    return Items(append=items)
 
 
-def unset() -> Unset:
-    """Removes a field from a map, if it exists."""
-    return Unset()
+def remove(*items: Any) -> Items:
+    """Removes members from a set, or all equal items from a list."""
+    return Items(remove=items)
 
 
-def _is_integer(value: Any) -> bool:
-    return isinstance(value, int) and not isinstance(value, bool)
+def replace(value: Any) -> Operation:
+    """Replaces a nested object, instead of changing only the names in `value`."""
+    return Operation(replace=value)
 
 
-def is_number(value: Any) -> bool:
-    return _is_integer(value) or isinstance(value, float)
+def unset() -> Operation:
+    """Removes a name from a map, if it exists."""
+    return Operation(unset=True)
 
 
-def deadline(time: datetime) -> str:
-    if time.utcoffset() is None:
-        raise ValueError(f"{time} has no time zone")
-    if time < _DEADLINE_MIN:
-        raise ValueError(f"a datetime is stored as a deadline, and {time} is probably unset; use a string instead")
-    return time.astimezone(timezone.utc).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+def now() -> Any:
+    """The server's time, as a value or in a condition."""
+    return Operation(now=True)
 
 
-def encode_leaf(value: Any) -> Json:
-    """The fields that hold a value other than a map, by kind."""
-    if isinstance(value, bool):
-        return {"flag": value}
-    if isinstance(value, AbstractSet):
-        return {"set": [wire.from_name(member) for member in sorted(value)]}
-    if isinstance(value, datetime):
-        return {"register": deadline(value)}
-    if isinstance(value, str | bytes):
-        text = wire.from_bytes(value.encode() if isinstance(value, str) else value)
-        is_ambiguous = isinstance(text, str) and _LOOKS_LIKE_JSON.fullmatch(text)
-        return {"register": text, "flag": True} if is_ambiguous else {"register": text}
-    if value is None or isinstance(value, int | float | list | tuple):
-        return {"register": wire.dump(value)}
-    raise TypeError(f"{value!r} cannot be stored here")
+def encode_name(name: str) -> str:
+    text = wire.from_name(name)
+    return wire.dump(f"$base64:{text['base64']}" if isinstance(text, dict) else "$" + text if text[:1] == "$" else text)
 
 
-def encode_set_change(change: SetChange) -> Json:
-    if not isinstance(change, SetChange):
-        raise TypeError("a set takes add() or remove()")
-    return {"add": list(map(wire.from_name, change.added)), "remove": list(map(wire.from_name, change.removed))}
+def encode(value: Any, is_plain: bool = False) -> str:
+    """With `is_plain`, the result is ordinary JSON without the types of a document."""
+    if isinstance(value, str):
+        text = value if value.isascii() or is_plain else wire.from_name(value)
+        return wire.dump(text) if isinstance(text, str) else encode(wire.name_bytes(value))
+    if isinstance(value, Mapping):
+        name = (lambda key: wire.dump(wire.text_of(key))) if is_plain else encode_name
+        return "{" + ",".join([f"{name(key)}:{encode(member, is_plain)}" for key, member in value.items()]) + "}"
+    if value is None or isinstance(value, int | float | Decimal):
+        return wire.dump_number(value)
+    if isinstance(value, list | tuple):
+        return "[" + ",".join([encode(item, is_plain) for item in value]) + "]"
+    if isinstance(value, Operation) and not is_plain:
+        return "{" + ",".join([f'"${name}":{encode(operand)}' for name, operand in value._operands.items()]) + "}"
+    for kind, tag in [] if is_plain else [(AbstractSet, "set"), (datetime, "time"), (bytes, "bytes")]:
+        if isinstance(value, kind):
+            return f'{{"${tag}":{encode(to_json(value))}}}'
+    return encode(to_json(value), is_plain)
 
 
-def assigns(changes: Mapping[str, Any]) -> bool:
-    return any(assigns(change) if isinstance(change, Mapping) else not isinstance(change, Increment | SetChange | Unset)
-               for change in changes.values())
+def decode(value: Any) -> Any:
+    if type(value) is not dict:
+        return [decode(item) for item in value] if type(value) is list else value
+    if len(value) == 1 and (tag := next(iter(value))) in _TAGS:
+        return _TAGS[tag](value[tag])
+    return {name if name[:1] != "$" else _decode_name(name): decode(member) for name, member in value.items()}
 
 
-def encode_update(changes: Mapping[str, Any]) -> Json:
-    return _encode_update(changes)[0]
+def _decode_name(name: str) -> str:
+    return name[1:] if name[1] == "$" else wire.to_name({"base64": name.partition(":")[2]})
 
 
-def _encode_update(changes: Mapping[str, Any]) -> tuple[Json, bool]:
-    """Also returns whether the update only removes data. Such an update changes no field's type."""
-    updates: Json = {}
-    removals: list[str] = []
-    only_removes = bool(changes)
-    for name, value in changes.items():
-        fields: Json
-        is_removal = False
-        if isinstance(value, Unset):
-            fields = {}
-            is_removal = True
-            kept = set()
-        elif isinstance(value, Increment):
-            fields = {"counter": value.amount}
-            kept = {"counter", "register"}
-        elif isinstance(value, SetChange):
-            fields = {"set": encode_set_change(value)} if value.added or value.removed else {}
-            is_removal = not value.added
-            kept = set(KINDS) if is_removal else {"set"}
-        elif isinstance(value, Mapping):
-            nested, is_removal = _encode_update(value)
-            fields = {"map": nested} if nested["update"] or nested["remove"] or not is_removal else {}
-            kept = set(KINDS) if is_removal else {"map"}
-        else:
-            fields = encode_leaf(value)
-            kept = set(fields) - {"set"}
-            if "set" in fields:
-                fields = {"set": {"add": fields["set"]}}
-        prefix = wire.from_field_name(name)
-        updates.update({f"{prefix}_{kind}": operation for kind, operation in fields.items()})
-        removals.extend(f"{prefix}_{kind}" for kind in KINDS if kind not in kept)
-        only_removes &= is_removal
-    return {"update": updates, "remove": removals}, only_removes
-
-
-def encode_map(value: Mapping[str, Any], stored: Json) -> Json:
-    """The fields of a whole map. Counters in `stored` stay counters, and unchanged values keep their spelling."""
-    groups = _group(stored)
-    result: Json = {}
-    for name, new in value.items():
-        old = groups.get(name, {})
-        fields: Json
-        if isinstance(new, Mapping):
-            fields = {"map": encode_map(new, old.get("map", {}))}
-        elif old and _is_same(_decode_field(old), new):
-            fields = old
-        elif isinstance(new, Increment):
-            fields = {"counter": new.amount}
-        elif "counter" in old and _is_integer(new):
-            fields = {"counter": new}
-        else:
-            fields = encode_leaf(new)
-        result.update({f"{wire.from_field_name(name)}_{kind}": content for kind, content in fields.items()})
-    return result
-
-
-def _is_same(old: Any, new: Any) -> bool:
-    # In Python, True equals 1.
-    return type(old) is type(new) and bool(wire.dump(old) == wire.dump(new) if isinstance(old, list) else old == new)
-
-
-def _group(stored: Json) -> dict[str, Json]:
-    groups: dict[str, Json] = {}
-    for field, content in stored.items():
-        name, _, kind = field.rpartition("_")
-        groups.setdefault(wire.to_field_name(name), {})[kind] = content
-    return groups
-
-
-def decode_map(stored: Json) -> Json:
-    return {name: _decode_field(fields) for name, fields in _group(stored).items()}
-
-
-def decode_set(stored: list[Any]) -> set[str]:
-    return set(map(wire.to_name, stored))
-
-
-def _decode_field(fields: Json) -> Any:
-    values = {kind: fields[kind] for kind in KINDS if kind in fields}
-    if values.get("register") is not None:
-        data = wire.to_bytes(values["register"])
-        text = wire.from_bytes(data)
-        values["register"] = text if isinstance(text, str) else data
-        if values.get("flag"):
-            del values["flag"]
-        elif isinstance(text, str) and _LOOKS_LIKE_JSON.fullmatch(text):
-            values["register"] = parse_or(text, text)
-    if "counter" in values:
-        values["counter"] = int(values["counter"])
-        if values.get("register") is None or is_number(values["register"]):
-            values["counter"] += values.pop("register", 0) or 0
-    if "set" in values:
-        values["set"] = decode_set(values["set"])
-    if "map" in values:
-        values["map"] = decode_map(values["map"])
-    return Siblings(list(values.values())) if len(values) > 1 else next(iter(values.values()))
-
-
-def parse_or(text: str, fallback: Any) -> Any:
-    try:
-        return wire.parse(text)
-    except (ValueError, RecursionError):
-        return fallback
+_TAGS: dict[str, Any] = {
+    "$set": lambda members: {it if type(it) is str else wire.to_name({"base64": it["$bytes"]}) for it in members},
+    "$time": wire.to_time, "$bytes": b64decode, "$siblings": lambda values: Siblings(decode(values)),
+}

@@ -2,14 +2,58 @@
 
 import json
 import math
-from base64 import b64decode, b64encode
+import re
+from base64 import b64decode, b64encode, urlsafe_b64encode
 from collections.abc import Mapping
 from dataclasses import dataclass
+from datetime import datetime
+from decimal import Decimal
+from enum import Enum
+from functools import cached_property
 from typing import Any
 from urllib.parse import quote
 
 Json = dict[str, Any]
-BASE64 = "base64:"
+_PLAIN_SEGMENT = re.compile(r"[\w-][\w.-]*", re.ASCII)
+# Clients and proxies would change these in a path, even if they are percent-encoded.
+_SPECIAL_SEGMENT = re.compile(r"\A(\.{0,2}\Z|base64:)|[/\\\0]")
+dump = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode
+
+
+class ExactFloat(float):
+    """A number with more digits than a float has. It keeps them, so that writing it back changes nothing."""
+
+    text: str
+
+
+class ExactTime(datetime):
+    """The same for a time with nanoseconds."""
+
+    text: str
+
+
+def to_time(text: str) -> datetime:
+    # Python 3.10 accepts neither the Z nor nanoseconds.
+    rounded = text[:-1][:26]
+    if len(rounded) == len(text) - 1:
+        return datetime.fromisoformat(rounded + "+00:00")
+    time = ExactTime.fromisoformat(rounded + "+00:00")
+    time.text = text
+    return time
+
+
+def dump_number(number: float | Decimal | None) -> str:
+    if type(number) is int or isinstance(number, Decimal) and number.is_finite():
+        return str(number)
+    return getattr(number, "text", None) or dump(float(number) if isinstance(number, Decimal) else number)
+
+
+def _exact(text: str) -> float:
+    if len(text) < 16 and "e" not in text.lower() or repr(float(text)) == text:
+        return float(text)
+    number = ExactFloat(text)
+    number.text = text
+    return number
 
 
 def _finite(text: str) -> float:
@@ -18,12 +62,20 @@ def _finite(text: str) -> float:
     return number
 
 
-def parse(text: str | bytes) -> Any:
-    return json.loads(text, parse_float=_finite, parse_constant=_finite)
+parse = json.JSONDecoder(parse_float=_exact).decode
+parse_plain = json.JSONDecoder(parse_float=_finite, parse_constant=_finite).decode
 
 
-def dump(value: Any) -> str:
-    return json.dumps(value, allow_nan=False, ensure_ascii=False, separators=(",", ":"))
+def parse_or(text: str, fallback: Any, parse: Any = parse) -> Any:
+    try:
+        return parse(text)
+    except (ValueError, RecursionError):
+        return fallback
+
+
+def text_of(term: object) -> str:
+    """The text of an index term or a parameter."""
+    return str(term.value if isinstance(term, Enum) else term)
 
 
 def name_bytes(name: str) -> bytes:
@@ -45,30 +97,22 @@ def from_bytes(data: bytes) -> str | Json:
 
 
 def to_name(wire: Any) -> str:
-    return to_bytes(wire).decode("utf-8", "surrogateescape")
+    return wire if isinstance(wire, str) else to_bytes(wire).decode("utf-8", "surrogateescape")
 
 
 def from_name(name: str) -> str | Json:
-    return from_bytes(name_bytes(name))
+    return name if type(name) is str and name.isascii() else from_bytes(name_bytes(name))
 
 
-def from_field_name(name: str) -> str:
-    wire = from_name(name)
-    is_plain = isinstance(wire, str) and not wire.startswith(BASE64)
-    return str(wire) if is_plain else BASE64 + b64encode(name_bytes(name)).decode()
-
-
-def to_field_name(wire: str) -> str:
-    return to_name({"base64": wire[len(BASE64):]}) if wire.startswith(BASE64) else wire
+def _segment(name: str) -> str:
+    data = name_bytes(name)
+    if _PLAIN_SEGMENT.fullmatch(name):
+        return data.decode()
+    return quote(b"base64:" + urlsafe_b64encode(data) if _SPECIAL_SEGMENT.search(name) else data, safe="")
 
 
 def path(*names: str) -> str:
-    def segment(name: str) -> str:
-        data = name_bytes(name)
-        is_special = name in ("", ".", "..") or name.startswith(BASE64)
-        return "/" + quote(BASE64.encode() + b64encode(data) if is_special else data, safe="")
-
-    return "".join(map(segment, names))
+    return "/" + "/".join(map(_segment, names))
 
 
 @dataclass(frozen=True)
@@ -76,14 +120,21 @@ class Place:
     bucket_type: str
     bucket: str
 
+    @cached_property
+    def prefix(self) -> str:
+        return path("types", self.bucket_type, "buckets", self.bucket)
+
     def path(self, *names: str) -> str:
-        return path("types", self.bucket_type, "buckets", self.bucket, *names)
+        return self.prefix + path(*names)
+
+    def key_path(self, key: str) -> str:
+        return f"{self.prefix}/keys/{_segment(key)}"
 
 
 def query(parameters: Mapping[str, Any]) -> str:
     """Leaves out parameters that are None or False, and repeats those that are lists."""
     pairs = [
-        f"{name}={'true' if item is True else quote(name_bytes(str(item)), safe='')}"
+        f"{name}={'true' if item is True else quote(name_bytes(text_of(item)), safe='')}"
         for name, value in parameters.items() if value is not None and value is not False
         for item in (value if isinstance(value, list) else [value])
     ]

@@ -1,18 +1,17 @@
 """Sends writes: alone, as a transaction or as a batch."""
 
+import os
 import re
 from collections.abc import Sequence
 from typing import Any, Generic, TypeVar
-from uuid import uuid4
-
-import httpx
 
 from . import _wire as wire
 from ._conditions import Condition, missing
 from ._drivers import Steps
-from ._errors import BatchError, NotApplied, OmbakError, Unavailable
+from ._errors import BatchError, ConditionFailed, NotApplied, OmbakError, Unavailable
 from ._items import Item
-from ._session import Outcome, Request, Session, problem
+from ._order import Turn
+from ._session import Outcome, Request, Session, no_response, problem
 from ._wire import Json, Place
 
 T_co = TypeVar("T_co", covariant=True)
@@ -22,45 +21,49 @@ Require = Condition | Sequence[Condition] | None
 UNREAD: Any = ...
 BATCH_ITEMS_MAX = 1000
 _BATCH_BYTES_MAX = 8 << 20
+_QUERY = "?final=true&document=true"
+_OF_METHOD = {"POST": "&ignore_absent=true", "PUT": "&keep_concurrent=true", "DELETE": ""}
+_BATCH_QUERY = _QUERY + "".join(_OF_METHOD.values())
 
 
 class Write(Generic[T_co]):
     """A write for `transaction` or `batch`. The `prepare_` methods of buckets make one."""
 
-    def __init__(self, place: Place, method: str | None, key: str, body: Json, context: Context, require: Require,
-                 idempotency_key: str | None) -> None:
-        """A write without a method only checks its conditions."""
+    def __init__(self, place: Place, method: str | None, key: str, change: str, context: Context, require: Require,
+                 idempotency_key: str | None, commutes: bool = False) -> None:
+        """`change` has members of the request's JSON. A write without a method only checks its conditions."""
         self._place = place
         self._method = method
         self._key = key
-        self._body = body
         self._idempotency_key = _checked(idempotency_key)
+        self._members = [change] if change else []
         if isinstance(context, Item) and (context._place, context.key) != (place, key):
             raise ValueError(f"the context belongs to {context.key!r} in {context._place.bucket!r}")
         if isinstance(context, Item | str):
-            body["context"] = context.context if isinstance(context, Item) else context
+            self._members.append('"context":' + wire.dump(context.context if isinstance(context, Item) else context))
         conditions = [require] if isinstance(require, Condition) else list(require or ())
         if context is None and method == "PUT":
             conditions.append(missing())
         if method is None and not conditions:
             raise ValueError("a check needs a condition")
-        checks = [check for condition in conditions for check in condition._checks]
-        self._messages = [message for _, message in checks]
-        if checks:
-            body["require"] = [check for check, _ in checks]
-        tags = {condition._tag for condition in conditions if condition._tag}
-        if len(tags) > 1:
+        if checks := [condition._json for condition in conditions if condition._json]:
+            self._members.append(f'"require":[{",".join(checks)}]')
+        self._tags = {condition._tag for condition in conditions if condition._tag}
+        if len(self._tags) > 1:
             raise ValueError("a write takes only one of exists(), missing() and unchanged()")
-        self._tags = dict(tags)
+        self._commutes = commutes and not conditions
+        self._advice = ""
+        """Explains a failed condition that the library has added."""
 
-    def _entry(self) -> Json:
+    def _entry(self, **more: Any) -> str:
         deletion = {"delete": True} if self._method == "DELETE" else {}
-        return {"key": wire.from_name(self._key), **self._body, **self._tags, **deletion}
+        own = wire.dump({"key": wire.from_name(self._key), **dict(self._tags), **deletion, **more})
+        return ",".join([own[:-1], *self._members]) + "}"
 
-    def _explain(self, body: Json) -> OmbakError:
-        if "condition" in body:
-            body = {**body, "detail": f"a condition on {self._key!r} has failed: {self._messages[body['condition']]}"}
-        return problem(body)
+    def _explain(self, error: OmbakError) -> OmbakError:
+        if self._advice and isinstance(error, ConditionFailed):
+            error.args = (f"{error} ({self._advice})",)
+        return error
 
 
 def _checked(idempotency_key: str | None) -> str | None:
@@ -69,18 +72,30 @@ def _checked(idempotency_key: str | None) -> str | None:
     return idempotency_key
 
 
-def _request(method: str, target: str, body: Json, idempotency_key: str | None, returns: bool = False) -> Request:
-    key = idempotency_key or str(uuid4())
-    target += wire.query({"final": True, "ignore_absent": method == "POST", "return_body": returns})
-    return Request(method, target, body, {"Idempotency-Key": key}, Outcome(key))
+def _random_key() -> str:
+    return os.urandom(16).hex()
 
 
-def send_write(session: Session, write: Write[Any], returns: bool = False) -> Steps[httpx.Response]:
-    target = write._place.path("keys", write._key)
-    request = _request(str(write._method), target, write._body, write._idempotency_key, returns)
-    request.headers = {**(request.headers or {}), **{name.replace("_", "-"): tag for name, tag in write._tags.items()}}
-    request.explain = write._explain
-    return session.send(request)
+def _turn(writes: Sequence[Write[Any]]) -> Turn:
+    return Turn([(write._place.prefix, write._key) for write in writes], all(write._commutes for write in writes))
+
+
+def _send(session: Session, writes: Sequence[Write[Any]], request: Request, key: str | None) -> Steps[Json]:
+    request.outcome = Outcome(key or _random_key())
+    request.headers += f"Idempotency-Key: {request.outcome.idempotency_key}\r\n"
+    try:
+        return (yield from session.in_order(_turn(writes), session.send(request)))
+    except ConditionFailed as error:
+        raise writes[error.entry or 0]._explain(error) from None
+
+
+def send_write(session: Session, write: Write[Any], returns: bool = False) -> Steps[Json]:
+    method = str(write._method)
+    query = _QUERY + _OF_METHOD[method] + ("&return_body=true&etags=true" if returns else "")
+    headers = "".join([f"{name.replace('_', '-')}: {tag}\r\n" for name, tag in write._tags])
+    body = "{" + ",".join(write._members) + "}"
+    request = Request(method, write._place.key_path(write._key) + query, "type" if returns else None, body, headers)
+    return _send(session, [write], request, write._idempotency_key)
 
 
 def send_transaction(session: Session, writes: Sequence[Write[Any]], idempotency_key: str | None) -> Steps[None]:
@@ -89,18 +104,21 @@ def send_transaction(session: Session, writes: Sequence[Write[Any]], idempotency
     if any(write._idempotency_key for write in writes):
         raise ValueError("pass the idempotency key to the transaction, not to its writes")
     entries = [
-        {**write._entry(), "bucket_type": wire.from_name(write._place.bucket_type),
-         "bucket": wire.from_name(write._place.bucket)} for write in writes
+        write._entry(bucket_type=wire.from_name(write._place.bucket_type), bucket=wire.from_name(write._place.bucket))
+        for write in writes
     ]
-    body = {"atomic": True, "writes": entries}
-    request = _request("POST", writes[0]._place.path("write"), body, _checked(idempotency_key))
-    request.explain = lambda body: writes[body.get("entry", 0)]._explain(body)
-    yield from session.send(request)
+    body = f'{{"atomic":true,"writes":[{",".join(entries)}]}}'
+    request = Request("POST", f"{writes[0]._place.prefix}/write{_BATCH_QUERY}", "results", body)
+    yield from _send(session, writes, request, _checked(idempotency_key))
 
 
 def send_batch(session: Session, writes: Sequence[Write[Any]]) -> Steps[None]:
     if any(write._method is None for write in writes):
         raise ValueError("only a transaction can contain checks")
+    return session.in_order(_turn(writes), _send_chunks(session, writes))
+
+
+def _send_chunks(session: Session, writes: Sequence[Write[Any]]) -> Steps[None]:
     errors: list[OmbakError | None] = []
     for chunk in _chunks(writes):
         if not (yield from _send_chunk(session, chunk, errors)):
@@ -110,34 +128,41 @@ def send_batch(session: Session, writes: Sequence[Write[Any]]) -> Steps[None]:
         raise BatchError(f"{len(failed)} of {len(writes)} writes have failed, the first with: {failed[0]}", errors)
 
 
-def _chunks(writes: Sequence[Write[Any]]) -> list[list[Write[Any]]]:
+_Entry = tuple[Write[Any], str, str]
+"""A write, its idempotency key and its JSON."""
+
+
+def _chunks(writes: Sequence[Write[Any]]) -> list[list[_Entry]]:
     """A request names each key only once, so that a retry cannot reorder the writes to a key."""
-    chunks: list[dict[str, Write[Any]]] = []
-    place = None
+    chunks: list[dict[str, _Entry]] = []
+    bucket = None
     total = 0
     for write in writes:
-        size = len(wire.dump(write._entry()).encode())
-        is_full = place != write._place or len(chunks[-1]) == BATCH_ITEMS_MAX or total + size > _BATCH_BYTES_MAX
+        key = write._idempotency_key or _random_key()
+        json = write._entry(idempotency_key=key)
+        size = len(json) if json.isascii() else len(json.encode())
+        is_full = bucket != write._place.prefix or len(chunks[-1]) == BATCH_ITEMS_MAX or total + size > _BATCH_BYTES_MAX
         if is_full or write._key in chunks[-1]:
             chunks.append({})
-            place = write._place
+            bucket = write._place.prefix
             total = 0
-        chunks[-1][write._key] = write
+        chunks[-1][write._key] = write, key, json
         total += size
     return [list(chunk.values()) for chunk in chunks]
 
 
-def _send_chunk(session: Session, writes: list[Write[Any]], errors: list[OmbakError | None]) -> Steps[bool]:
+def _send_chunk(session: Session, entries: list[_Entry], errors: list[OmbakError | None]) -> Steps[bool]:
     """Appends the result of each write to `errors`. Returns whether later writes may follow."""
-    keys = [write._idempotency_key or str(uuid4()) for write in writes]
-    entries = [{**write._entry(), "idempotency_key": key} for write, key in zip(writes, keys, strict=True)]
+    writes, keys, texts = zip(*entries, strict=True)
     outcome = Outcome()
     results: dict[int, OmbakError | None] = {}
 
     def review(body: Json) -> OmbakError | None:
+        if len(body["results"]) != len(writes):
+            return no_response("the response lacks the results of some writes")
         transient = None
         for index, result in enumerate(body["results"]):
-            error = writes[index]._explain(result["error"]) if "error" in result else None
+            error = writes[index]._explain(problem(result["error"])) if "error" in result else None
             if error:
                 outcome.note(error)
             if isinstance(error, Unavailable):
@@ -146,10 +171,11 @@ def _send_chunk(session: Session, writes: list[Write[Any]], errors: list[OmbakEr
                 results[index] = error
         return transient
 
-    target = writes[0]._place.path("write") + wire.query({"final": True, "ignore_absent": True})
+    target = f"{writes[0]._place.prefix}/write{_BATCH_QUERY}"
+    body = f'{{"writes":[{",".join(texts)}]}}'
     failure = None
     try:
-        yield from session.send(Request("POST", target, {"writes": entries}, outcome=outcome, review=review))
+        yield from session.send(Request("POST", target, "results", body, outcome=outcome, review=review))
     except OmbakError as error:
         failure = error.__cause__ if isinstance(error.__cause__, OmbakError) else error
     for index, key in enumerate(keys):
