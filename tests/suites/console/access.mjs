@@ -51,7 +51,7 @@ async function openStoredPage(tab, server) {
   server.put("pages", "page", html, "--content-type", "text/html");
   await tab.openKey(...ALICE);
   await tab.logIn("admin");
-  await becomes(() => tab.value("register secret"), "hidden");
+  await becomes(() => tab.value("string secret"), "hidden");
 
   // Only the request for the page has a login.
   const page = await tab.context.newPage();
@@ -71,7 +71,7 @@ export default {
         await tab.button("Log in").waitFor();
         assert.doesNotMatch(await tab.page.content(), /Alice/);
         await tab.logIn("admin");
-        await becomes(() => tab.value("register name"), "Alice");
+        await becomes(() => tab.value("string name"), "Alice");
       };
       await tab.openKey(...ALICE);
       await tab.logIn("admin", "wrong");
@@ -90,15 +90,14 @@ export default {
     },
   },
 
-  "a user with one grant opens a key by name, and is told what is not allowed": {
+  "a user with one grant finds that bucket, opens a key by name, and is told what is not allowed": {
     server: { secure: true },
     async run(tab, server) {
       server.update(...ALICE, { update: { visits_counter: 1 } });
       await tab.open("#/types");
       await tab.logIn("reader");
       await tab.sees("You do not have permission to list any bucket types");
-      await tab.click("Open by name");
-      await tab.answer("Open", ["Bucket type", "maps"], ["Bucket", "users"]);
+      await tab.follow("maps / users");
       await tab.sees(/You do not have permission.*riak_kv.list_keys/);
       await tab.click("Open by name");
       await tab.answer("Open", ["Key", "alice"]);

@@ -40,8 +40,8 @@ export async function becomes(read, expected) {
 async function serveFromDisk(page) {
   const types = { html: "text/html", js: "text/javascript", css: "text/css", svg: "image/svg+xml" };
   let headers;
-  await page.route(/^[^?#]*\/console(\/[\w.]+)?$/, async (route) => {
-    const [, , name = "index.html"] = new URL(route.request().url()).pathname.split("/");
+  await page.route(/^[^?#]*\/console(\/[\w.]*)?$/, async (route) => {
+    const name = new URL(route.request().url()).pathname.split("/")[2] || "index.html";
     headers ??= (await route.fetch()).headers();
     const body = readFileSync(join(FILES, name));
     const own = { "content-type": types[name.split(".").pop()], "content-length": String(body.length) };
@@ -90,7 +90,7 @@ export class Tab {
     return this.page.getByText(text).filter({ visible: true }).first().waitFor();
   }
 
-  /** The value of a counter or register, named like `counter visits`. */
+  /** The value of a field, named like `number visits`. */
   value(field) {
     return this.page.getByRole("group", { name: field, exact: true }).locator(".value").textContent();
   }
@@ -105,7 +105,7 @@ export class Tab {
   async enter(...pairs) {
     for (const [label, value] of pairs) {
       const control = this.dialog.getByLabel(label, { exact: true }).last();
-      await (/^(Kind|Format)/.test(label) ? control.selectOption(value) : control.fill(value));
+      await (/^(Type|Format)/.test(label) ? control.selectOption(value) : control.fill(value));
     }
   }
 
@@ -127,7 +127,7 @@ export class Tab {
 
   /** Runs `action` when the page has sent a write, before the server gets it. */
   beforeWrites(times, action) {
-    return this.page.route("**/v1/**/keys/*", (route) => {
+    return this.page.route(/\/keys\/[^/]+$/, (route) => {
       if (!["GET", "HEAD"].includes(route.request().method()) && times-- > 0) action();
       return route.fallback();
     });

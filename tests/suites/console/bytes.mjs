@@ -50,8 +50,8 @@ export default {
     await tab.openKey("maps/m", "k");
     await becomes(() => tab.list("Members of hex ff"), ["empty", "hex ff", "hex ff"]);
     assert.deepEqual(await tab.page.locator(".members .tag").allTextContents(), ["empty", "hex"]);
-    assert.equal(await tab.value("register crlf"), "a\\r\\nb");
-    assert.equal(await tab.value("register bom"), "U+FEFFxspace");
+    assert.equal(await tab.value("string crlf"), "a\\r\\nb");
+    assert.equal(await tab.value("string bom"), "U+FEFFxspace");
 
     for (const name of ["hex fe", "crlf", "bom", "lf"]) {
       await tab.click(`Edit ${name}`);

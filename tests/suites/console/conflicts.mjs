@@ -75,7 +75,7 @@ export default {
     await tab.beforeWrites(1, visit);
     await tab.click("Edit name");
     await tab.answer("Save", ["Value", "second"]);
-    await becomes(() => tab.value("register name"), "second");
+    await becomes(() => tab.value("string name"), "second");
     await tab.beforeWrites(Infinity, visit);
     await tab.click("Edit name");
     await tab.isRefused("Save", "Accept the risk");
@@ -94,7 +94,7 @@ export default {
       await tab.isRefused("Save", "Accept the risk");
       await tab.tick("Accept the risk");
       await tab.answer("Save", ["Value", "second"]);
-      await becomes(() => tab.value("register name"), "second");
+      await becomes(() => tab.value("string name"), "second");
     },
   },
 };

@@ -12,12 +12,12 @@ export default {
     await tab.sees("This key does not exist");
     const home = (update) => ({ home_map: { update } });
     server.update(...ALICE, { update: { visits_counter: 1, old_flag: true, tags_set: { add: ["a"] }, ...home({ city_register: "Ubud" }) } });
-    await becomes(() => tab.value("register city"), "Ubud");
+    await becomes(() => tab.value("string city"), "Ubud");
 
     await tab.click("tags");
     server.update(...ALICE, { remove: ["old_flag"], update: { visits_counter: 2, age_counter: 9, ...home({ city_register: "Kuta" }) } });
-    await becomes(() => tab.value("register city"), "Kuta");
-    assert.equal(await tab.value("counter visits"), "3");
+    await becomes(() => tab.value("string city"), "Kuta");
+    assert.equal(await tab.value("number visits"), "3");
     assert.deepEqual(await tab.list("Fields of alice"), ["age", "home", "tags", "visits"]);
     assert.equal(await tab.focused(), "tags");
     assert.equal(await tab.button("tags").getAttribute("aria-expanded"), "false");
@@ -25,22 +25,22 @@ export default {
     await tab.click("Edit city");
     await tab.enter(["Value", "Half ty"]);
     server.update(...ALICE, { update: { visits_counter: 1, tags_set: { add: ["b"] } } });
-    await becomes(() => tab.value("counter visits"), "4");
+    await becomes(() => tab.value("number visits"), "4");
     await tab.page.keyboard.type("ped");
     await tab.answer("Save");
-    await becomes(() => tab.value("register city"), "Half typed");
+    await becomes(() => tab.value("string city"), "Half typed");
     await tab.click("tags");
     await becomes(() => tab.list("Members of tags"), ["a", "b"]);
   },
 
   async "a client reads what is edited on the page"(tab, server) {
     const home = { update: { city_register: "Ubud", sunny_flag: true, tags_set: { add: ["a", "b"] } } };
-    server.update(...ALICE, { update: { visits_counter: 1, home_map: home, old_map: home, old_register: "x" } });
+    server.update(...ALICE, { update: { visits_counter: 1, home_map: home, old_map: home, older_register: "x" } });
     await tab.openKey(...ALICE);
-    await tab.click("Remove map old");
+    await tab.click("Remove field old");
     await tab.sees("including changes that you have not seen");
     await tab.answer("Remove");
-    await tab.click("Remove register old");
+    await tab.click("Remove field older");
     await tab.answer("Remove");
     await becomes(() => tab.list("Fields of alice"), ["home", "visits"]);
     await tab.click("Add 1 to visits");
@@ -52,24 +52,26 @@ export default {
     await tab.click("Add member to tags");
     await tab.answer("Add", ["Member", "c"]);
     await tab.click("Add field to home");
-    await tab.answer("Add", ["Field name", "geo"], ["Kind", "map"], ["Field name", "height"], ["Kind", "counter"], ["Amount", "-7"]);
+    await tab.answer("Add", ["Field name", "geo"], ["Type", "object"], ["Field name", "height"], ["Type", "number"], ["Value", "-7"]);
     await becomes(() => server.fetch(...ALICE), {
       visits_counter: 2,
-      home_map: { city_register: "Kuta", sunny_flag: false, tags_set: ["b", "c"], geo_map: { height_counter: -7 } },
+      home_map: { city_register: "Kuta", sunny_flag: false, tags_set: ["b", "c"], geo_map: { height_register: "-7" } },
     });
   },
 
   async "a removal asks first, and spares what a client has written since"(tab, server) {
     server.update(...ALICE, { update: { name_register: "seen", tags_set: { add: ["a"] } } });
     await tab.openKey(...ALICE);
-    for (const question of ["Delete key", "Remove set tags", "Remove a"]) {
+    for (const question of ["Delete key", "Remove field tags", "Remove a"]) {
       await tab.click(question);
       await tab.answer("Cancel");
     }
-    await tab.click("Remove register name");
+    await tab.click("Remove field name");
+    await tab.dialog.waitFor();
     server.update(...ALICE, { update: { name_register: "unseen" } });
-    await becomes(() => tab.value("register name"), "unseen");
+    await becomes(() => tab.value("string name"), "unseen");
     await tab.answer("Remove");
+    await tab.sees("It was not removed");
     await tab.click("Remove a");
     server.update(...ALICE, { update: { tags_set: { add: ["a", "b"] } } });
     await becomes(() => tab.list("Members of tags"), ["a", "b"]);
@@ -96,7 +98,7 @@ export default {
     await becomes(members, numbered(51, 101));
     await tab.click("Previous");
     await becomes(members, numbered(0, 50));
-    assert.deepEqual(requests.filter((url) => /\/keys\/big(\/count|\/value|$)/.test(url) && url.includes("/v1/")), []);
+    assert.deepEqual(requests.filter((url) => /\/keys\/big(\/count|\/value|\?|$)/.test(url) && url.includes("/v1/")), []);
 
     await tab.click("Find");
     await tab.answer("Find", ["Member", "m11997"]);
@@ -115,14 +117,14 @@ export default {
     server.update(...ALICE, { update: Object.fromEntries(numbered(0, 60).map((name) => [`${name}_counter`, 1])) });
     await tab.openKey(...ALICE);
     await tab.click("Next");
-    await tab.click("Remove counter m00050");
+    await tab.click("Remove field m00050");
     await tab.answer("Remove");
     await becomes(() => tab.list("Fields of alice"), numbered(51, 60));
 
     server.update(...ALICE, { update: { m00058_flag: true } });
     await tab.click("Find");
     await tab.answer("Find", ["Field name", "m00058"]);
-    await becomes(() => tab.list("Fields of alice"), ["m00058", "m00058", "m00059"]);
+    await becomes(() => tab.list("Fields of alice"), ["m00058", "m00059"]);
     await tab.click("Find");
     await tab.answer("Find", ["Field name", "m0004"]);
     await tab.sees("No field is named m0004. The next entries are");
@@ -135,8 +137,7 @@ export default {
     await tab.sees("9,007,199,254,740,993");
     await tab.click("Add an amount to big");
     await tab.enter(["Amount", "1.5"]);
-    await tab.click("Add", tab.dialog);
-    await tab.sees("must be a whole number");
+    await tab.isRefused("Add", "integer");
     await tab.answer("Add", ["Amount", "9007199254740995"]);
     await tab.click("Subtract 1 from big");
     await tab.sees("18,014,398,509,481,987");
@@ -152,7 +153,7 @@ export default {
       await tab.click("Create", tab.dialog);
     };
     for (const [type, pairs, value] of [
-      ["maps", [["Field name", "on"], ["Kind", "flag"]], { on_flag: true }],
+      ["maps", [["Field name", "on"], ["Type", "boolean"]], { on_flag: true }],
       ["sets", [["Member", "a"]], ["a"]],
       ["counters", [["Amount", "5"]], 5],
       ["hlls", [["Member", "a"]], 1],
@@ -175,7 +176,7 @@ export default {
   async "a double click on a flag toggles it twice"(tab, server) {
     server.update(...ALICE, { update: { on_flag: true } });
     const written = [];
-    tab.page.on("response", (response) => response.status() === 204 && written.push(response.request().postDataJSON().update.on_flag));
+    tab.page.on("response", (response) => response.status() === 204 && written.push(response.request().postDataJSON().update.on));
     await tab.openKey(...ALICE);
     // Both clicks come before any answer.
     await tab.page.getByRole("switch").evaluate((flag) => [flag.click(), flag.click()]);
@@ -185,7 +186,7 @@ export default {
 
   async "a map is shown and copied as JSON"(tab, server) {
     server.update(...ALICE, { update: { home_map: { update: { tags_set: { add: ["<i>"] } } }, visits_counter: 2 } });
-    const json = JSON.stringify(server.fetch(...ALICE), null, 2);
+    const json = JSON.stringify({ home: { tags: { $set: ["<i>"] } }, visits: 2 }, null, 2);
     await tab.openKey(...ALICE);
     await tab.click("JSON of alice");
     assert.equal(await tab.dialog.locator("pre").textContent(), json);
@@ -217,17 +218,5 @@ export default {
       return [...card.querySelectorAll("button, .bytes")].filter((node) => isOutside(node) || isBroken(node)).map((node) => node.textContent);
     });
     assert.deepEqual(misfits, []);
-  },
-
-  async "a register without a value is shown as empty"(tab, server) {
-    server.update(...ALICE, { update: { name_register: "unset" } });
-    await tab.page.route(/\/v1\/.*\/(keys|fields)\?/, async (route) => {
-      const body = await (await fetch(route.request().url())).text();
-      await route.fulfill({ body: body.replace('"unset"', "null") });
-    });
-    await tab.open("#/types/maps/buckets/users");
-    await tab.page.getByRole("cell", { name: "empty", exact: true }).waitFor();
-    await tab.follow("alice");
-    await becomes(() => tab.value("register name"), "empty");
   },
 };

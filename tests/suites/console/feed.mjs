@@ -127,6 +127,6 @@ export default {
     await write(server, ["a"]);
     await tab.click("List");
     await hasKeys(tab, ["a"]);
-    await hasState(tab, "");
+    await hasState(tab, "Not live: the bucket has no change feed");
   },
 };

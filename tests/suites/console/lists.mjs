@@ -60,7 +60,7 @@ export default {
   async "keys have previews of their values"(tab, server) {
     server.update("maps/b", "k", { update: { a_register: "<i>", b_map: { update: { n_counter: 7, s_set: { add: ["x", "y"] } } }, c_flag: true } });
     await tab.open("#/types/maps/buckets/b");
-    await becomes(() => cells(tab), ["k", "<i>", "{n: 7, s: [x, y]}", "on"]);
+    await becomes(() => cells(tab), ["k", "<i>", "{n: 7, s: [x, y]}", "true"]);
     server.put("b", "a", "two\n  lines\n");
     server.put("b", "b", Buffer.from([0xff, 0]), "--content-type", "image/png");
     server.put("b", "c", "x".repeat(50000));

@@ -6,6 +6,7 @@ import { Tab, launch } from "./browser.mjs";
 import bytes from "./bytes.mjs";
 import conflicts from "./conflicts.mjs";
 import dataTypes from "./datatypes.mjs";
+import documents from "./documents.mjs";
 import eventSource from "./eventsource.mjs";
 import feed from "./feed.mjs";
 import search from "./search.mjs";
@@ -16,7 +17,7 @@ import { Server } from "./server.mjs";
 import table from "./table.mjs";
 import views from "./views.mjs";
 
-const tests = Object.entries({ ...dataTypes, ...objects, ...conflicts, ...bytes, ...lists, ...feed, ...eventSource, ...search, ...table, ...maps, ...views, ...access });
+const tests = Object.entries({ ...dataTypes, ...documents, ...objects, ...conflicts, ...bytes, ...lists, ...feed, ...eventSource, ...search, ...table, ...maps, ...views, ...access });
 const context = await launch();
 let passed = 0;
 let failed = 0;

@@ -33,7 +33,7 @@ export default {
     server.update("maps/b", "a", { update: { until_register: "2999-01-01T00:00:00Z" } });
     server.update("maps/b", "b", { update: { n_counter: 1 } });
     await tab.open("#/types/maps/buckets/b");
-    await tab.sees("Keys expire at the time in until_register");
+    await tab.sees("Keys expire at the time in until");
     await becomes(times, ["2999-01-01T00:00:00.000Z"]);
     await tab.follow("a");
     await tab.sees(/Expires .*299/);
@@ -45,12 +45,12 @@ export default {
     server.update("maps/b", "k", { update: { n_counter: 1, old_flag: true } });
     await tab.openKey("maps/b", "k");
     await tab.click("Edit as JSON");
-    assert.deepEqual(JSON.parse(await tab.dialog.getByLabel("Fields").inputValue()), { n_counter: 1, old_flag: true });
+    assert.deepEqual(JSON.parse(await tab.dialog.getByLabel("Fields").inputValue()), { n: 1, old: true });
     await tab.enter(["Fields", "{"]);
     await tab.isRefused("Save", "not valid JSON");
-    await tab.enter(["Fields", '{"n": 1}']);
-    await tab.isRefused("Save", "does not end in");
-    await tab.enter(["Fields", '{"n_counter": 9007199254740993}']);
+    await tab.enter(["Fields", '{"n": {"$time": 1}}']);
+    await tab.isRefused("Save", "RFC 3339");
+    await tab.enter(["Fields", '{"n": 9007199254740993}']);
     for (const n_counter of [2, 3]) {
       server.update("maps/b", "k", { update: { n_counter: 1 } });
       await tab.isRefused("Save", "another client has changed");
@@ -60,24 +60,12 @@ export default {
     }
     await tab.answer("Save");
     assert.deepEqual(server.fetch("maps/b", "k"), { n_counter: 9007199254740992 });
-    await becomes(() => tab.value("counter n"), "9,007,199,254,740,993");
+    await becomes(() => tab.value("number n"), "9,007,199,254,740,993");
 
     await tab.click("Edit as JSON");
     await tab.dialog.waitFor();
     server.client(["del", "maps/b", "k"]);
     await tab.isRefused("Save", "has been deleted");
     assert.deepEqual(server.keys("maps/b"), []);
-  },
-
-  async "maps: a field name may be typed with its suffix"(tab, server) {
-    for (const [field, label, value] of [["name_register", "Value", "Ann"], ["visits_counter", "Amount", 5]]) {
-      await tab.open("#/types/maps/buckets/b");
-      await tab.click("New key");
-      await tab.enter(["Key", field], ["Field name", field]);
-      await tab.page.keyboard.press("Tab");
-      await tab.sees(new RegExp(`^Stored as ${field}$`));
-      await tab.answer("Create", [label, String(value)]);
-      assert.deepEqual(server.fetch("maps/b", field), { [field]: value });
-    }
   },
 };

@@ -5,16 +5,10 @@ import { Server } from "./server.mjs";
 
 const server = new Server();
 await server.start();
-const address = { city_register: "Denpasar", tags_set: { add: ["home", "billing"] } };
-server.update("maps/users", "alice", {
-  update: {
-    address_map: { update: { ...address, location_map: { update: { lat_register: "-8.65", lon_register: "115.22" } } } },
-    likes_set: { add: ["coffee", "gamelan", "surf"] },
-    name_register: "Alice",
-    verified_flag: true,
-    visits_counter: 1284,
-  },
-});
+const address = { city: "Denpasar", tags: { $set: ["home", "billing"] }, location: { lat: -8.65, lon: 115.22 } };
+const value = { address, likes: { $set: ["coffee", "gamelan", "surf"] }, name: "Alice", verified: true, visits: 1284 };
+const init = { method: "PUT", headers: { "Content-Type": "application/json" }, body: JSON.stringify({ value }) };
+await fetch(`${server.origin}/v1/types/maps/buckets/users/keys/alice?document=true`, init);
 const context = await launch({ viewport: { width: 1060, height: 640 }, deviceScaleFactor: 2 });
 const tab = await Tab.create(context, server);
 await tab.openKey("maps/users", "alice");

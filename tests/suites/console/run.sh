@@ -22,7 +22,16 @@ mkdir -p "$packages"
     touch "$packages/.done"
 ) 9>"$packages.lock"
 
+# The TypeScript library, which writes what the console edits.
+library=$(mktemp -d)
+trap 'rm -rf "$library"' EXIT
+cp -r "$here/../../../clients/typescript/." "$library"
+(cd "$library"; npm run --silent prepack)
+
 CHROMIUM=$(command -v "${CHROMIUM:-chromium}")
-export OMBAK CHROMIUM NODE_PATH=$packages/node_modules
-[ "${1:-}" != --picture ] || exec node "$here/picture.mjs" "$here/../../../docs/coding/console.png"
-exec node "$here/main.mjs" "$@"
+export OMBAK CHROMIUM LIBRARY=$library/dist/node.js NODE_PATH=$packages/node_modules
+if [ "${1:-}" = --picture ]; then
+    node "$here/picture.mjs" "$here/../../../docs/coding/console.png"
+else
+    node "$here/main.mjs" "$@"
+fi

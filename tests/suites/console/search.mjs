@@ -26,7 +26,7 @@ export default {
 
     server.run(["search", "create", "people", `maps/${NAME}`, "maps/other", "--host", new URL(server.origin).host]);
     await tab.page.reload();
-    await search(tab, "age_counter:[5 TO *]");
+    await search(tab, "age:[5 TO *]");
     await tab.sees("105 hits");
     await hasKeys(tab, keys.slice(5, 105));
     await tab.follow("Next page");
@@ -36,26 +36,29 @@ export default {
     await tab.sees("Invalid Number: <b>");
     await tab.page.goBack();
     await hasKeys(tab, keys.slice(105));
-    assert.equal(await box(tab).inputValue(), "age_counter:[5 TO *]");
+    assert.equal(await box(tab).inputValue(), "age:[5 TO *]");
     await tab.follow("All keys");
     await hasKeys(tab, keys.slice(0, 100));
+    await tab.open(`${BUCKET}?prefix=%3Ck10`);
+    await hasKeys(tab, keys.slice(0, 10));
+    await search(tab, "age:[5 TO *]");
+    await hasKeys(tab, keys.slice(5, 10));
   },
 
   async "search: mistakes, warnings and indexing problems are shown"(tab, server) {
     const keys = Array.from({ length: 101 }, (_, i) => `k${100 + i}`);
     const body = JSON.stringify({ writes: keys.map((key) => ({ key, update: { name_register: key, photo_register: { base64: "/w==" } } })) });
     await fetch(`${server.origin}/v1${BUCKET.slice(1)}/write`, { method: "POST", headers: { "Content-Type": "application/json" }, body });
-    server.run(["search", "create", "people", `maps/${NAME}`, "--host", server.http]);
+    server.update("maps/other", "stranger", { update: { photo_register: { base64: "/w==" } } });
+    server.run(["search", "create", "people", `maps/${NAME}`, "maps/other", "--host", server.http]);
     await tab.open(BUCKET);
-    await search(tab, "name:k100");
-    await tab.sees(/'name' is not indexed: did you mean 'name_register'/);
-    await search(tab, "name_set:k100");
-    await tab.sees(/Warning: .*did you mean 'name_register'/);
+    await search(tab, "nane:k100");
+    await tab.sees(/Warning: .*did you mean 'name'/);
     await tab.page.getByText("0 missing objects and 101 incomplete objects").click();
     await tab.sees(/field 'photo_register'/);
     await tab.click("Show more");
-    await becomes(() => tab.list("Indexing problems"), keys.map((key) => `maps / ${NAME} / ${key}`));
-    await search(tab, "name_register:k100");
+    await becomes(() => tab.list("Indexing problems"), keys);
+    await search(tab, "name:k100");
     await hasKeys(tab, ["k100"]);
     assert.equal(await tab.page.getByText("Warning:").count(), 0);
   },

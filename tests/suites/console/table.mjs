@@ -8,13 +8,13 @@ const rows = (tab) => tab.page.locator("tr").evaluateAll((all) => all.map((row) 
 
 export default {
   async "table: each field has a column, and the rarest fields share one"(tab, server) {
-    server.client(["update", "maps/b", "a", '{"update": {"z_counter": 9007199254740993, "z_flag": false}}']);
-    server.update("maps/b", "b", { update: { z_counter: 0, "<i>_set": { add: ["x"] } } });
+    server.client(["update", "maps/b", "a", '{"update": {"y_counter": 9007199254740993, "z_flag": false}}']);
+    server.update("maps/b", "b", { update: { y_counter: 0, "<i>_set": { add: ["x"] } } });
     server.update("maps/b", "c", { update: { long_register: "x".repeat(50000) } });
     await tab.open(BUCKET);
     await becomes(() => rows(tab), [
-      ["Key", "<i>_set", "z_counter", "z_flag"],
-      ["a", "", "9,007,199,254,740,993", "off"],
+      ["Key", "<i>", "y", "z"],
+      ["a", "", "9,007,199,254,740,993", "false"],
       ["b", "[x]", "0", ""],
       ["c", "Too large for a preview"],
     ]);
@@ -32,7 +32,7 @@ export default {
     await fetch(`${server.origin}/v1${BUCKET.slice(1)}/write`, { method: "POST", headers: { "Content-Type": "application/json" }, body });
     server.run(["search", "create", "i", "maps/b", "--host", server.http]);
     await tab.open(`${BUCKET}?prefix=u%3A%20`);
-    await becomes(() => tab.page.locator("thead button").allTextContents(), ["Key", "n_counter"]);
+    await becomes(() => tab.page.locator("thead button").allTextContents(), ["Key", "n"]);
     const sort = () => tab.page.locator("thead button").last().click();
     await sort();
     await becomes(() => tab.list("Keys"), keys.toReversed().slice(0, 100));
@@ -40,6 +40,14 @@ export default {
     await becomes(() => tab.list("Keys"), keys.toReversed().slice(100));
     await sort();
     await becomes(() => tab.list("Keys"), keys.slice(0, 100));
-    assert.equal(await tab.page.locator("[aria-sort=descending]").textContent(), "n_counter");
+    assert.equal(await tab.page.locator("[aria-sort=descending]").textContent(), "n");
+  },
+
+  async "table: with an index, plain JSON objects have columns that sort"(tab, server) {
+    for (const [key, age_i] of [["a", 9], ["b", 10], ["c", 2]]) server.put("b", key, JSON.stringify({ age_i }), "--content-type", "application/json");
+    server.run(["search", "create", "i", "b", "--host", server.http]);
+    await tab.open("#/types/default/buckets/b");
+    await tab.click("age_i");
+    await becomes(() => tab.list("Keys"), ["c", "a", "b"]);
   },
 };

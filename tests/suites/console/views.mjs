@@ -11,14 +11,16 @@ export default {
   async "an empty server shows a command and a button that write the first map"(tab, server) {
     await tab.open();
     execSync(await tab.page.locator("pre").textContent(), { stdio: "pipe", env: { PATH: process.env.PATH } });
-    await tab.follow("The map was created. Open it");
-    await becomes(() => tab.value("register city"), "Denpasar");
+    await tab.sees("Data has arrived");
+    assert.equal(await tab.page.getByText("There is no data").count(), 0);
+    for (const link of ["Data has arrived. Open users", "alice"]) await tab.follow(link);
+    await becomes(() => tab.value("string city"), "Denpasar");
     const written = server.fetch(...ALICE);
     await tab.click("Delete key");
     await tab.answer("Delete");
     await tab.follow("Health");
     await tab.click("Write it for me");
-    await becomes(() => tab.value("counter visits"), "1");
+    await becomes(() => tab.value("number visits"), "1");
     assert.deepEqual(server.fetch(...ALICE), written);
   },
 
@@ -55,7 +57,6 @@ export default {
   async "health lists the busiest keys as text, the clients and the largest buckets"(tab, server) {
     const key = "<img src=x>";
     server.put("photos", "large", randomBytes(40000).toString("hex"));
-    server.run(["compact"]);
     await tab.open();
     const list = (title) => tab.page.getByLabel(title).innerText();
     const busy = () => {
@@ -66,6 +67,7 @@ export default {
     assert.equal(await tab.page.locator(".top img").count(), 0);
     await becomes(() => list("Clients"), /127\.0\.0\.1\s+\d+ http/);
     await becomes(() => list("Largest buckets"), /KiB\s+default\/photos/);
+    await becomes(() => busy().then(() => tab.page.getByRole("link", { name: key }).getAttribute("href", { timeout: 100 })), /keys\/%3Cimg/);
   },
 
   "health hides the busiest keys from a user who lacks a permission": {
@@ -92,11 +94,12 @@ export default {
     await keyboard.press("End");
     await keyboard.type(" B\n");
     await becomes(() => tab.focused(), "Edit name");
-    await activate("Remove counter old");
-    assert.equal(await tab.focused(), "Cancel");
+    await activate("Remove field old");
+    await becomes(() => tab.focused(), "Cancel");
     await keyboard.press("Escape");
-    await becomes(() => tab.focused(), "Remove counter old");
+    await becomes(() => tab.focused(), "Remove field old");
     await keyboard.press("Space");
+    await tab.dialog.waitFor();
     await activate("Remove");
     await becomes(() => tab.focused(), "Fields of alice");
     assert.deepEqual(server.fetch(...ALICE), { name_register: "Alice B" });
@@ -112,7 +115,7 @@ export default {
     await becomes(() => watches.size, 0);
     server.update(...ALICE, { update: { visits_counter: 1 } });
     await tab.hide(false);
-    await becomes(() => tab.value("counter visits"), "1");
+    await becomes(() => tab.value("number visits"), "1");
     await tab.follow("Data");
     await becomes(() => watches.size, 0);
   },
@@ -120,14 +123,14 @@ export default {
   async "the console says that the server is away, and recovers when it returns"(tab, server) {
     server.update(...ALICE, { update: { visits_counter: 1 } });
     await tab.openKey(...ALICE);
-    await becomes(() => tab.value("counter visits"), "1");
+    await becomes(() => tab.value("number visits"), "1");
     await server.kill();
     await tab.sees("The server is not responding. Retrying automatically.");
     await tab.click("Add 1 to visits");
     await tab.sees("may or may not have been made");
     await server.start();
     server.update(...ALICE, { update: { visits_counter: 10 } });
-    await becomes(() => tab.value("counter visits"), "11");
+    await becomes(() => tab.value("number visits"), "11");
     await becomes(async () => (await tab.page.getByRole("alert").allTextContents()).join(""), "");
 
     await server.kill();

@@ -45,7 +45,7 @@ impl Api for Console {
 
     fn route(&self, head: &Head) -> Self::Route {
         let name = match head.segments()[..] {
-            [_] => "index.html",
+            [_] | [_, ""] => "index.html",
             [_, name] => name,
             _ => return None,
         };

@@ -6,6 +6,7 @@ import { ask } from "./dialog.js";
 import { button, fill, form, h, keyedRows } from "./dom.js";
 import { bytesEditor } from "./editors.js";
 import { followKeys } from "./feed.js";
+import { grantedBuckets } from "./granted.js";
 import { loader } from "./live.js";
 import { keepPlace, pageLinks } from "./place.js";
 import { getWithValues } from "./previews.js";
@@ -63,7 +64,7 @@ export function listView(route, signal) {
     (item) => ({ node: names.length ? entry(names, item) : entry([], item.name, item.datatype ?? "object") }),
   );
   const slot = h("div");
-  const results = h("div", {}, pagers[0].node, empty, slot, pagers[1].node);
+  const results = h("div", {}, pagers[0].node, empty, level === "types" && grantedBuckets(signal), slot, pagers[1].node);
   const restorePlace = keepPlace(results, signal);
   let hasValues = true;
   const { problem, refresh } = loader(signal, async () => {

@@ -1,7 +1,6 @@
-// Bytes as the API writes them, and their forms in URLs and in the names of fields.
+// Bytes as the API writes them, and their forms in URLs.
 
 /** @typedef {string | {base64: string}} Bytes */
-/** @typedef {"counter" | "register" | "flag" | "set" | "map"} FieldKind */
 
 const MARK = "base64:";
 const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
@@ -63,39 +62,25 @@ export function percentDecode(text) {
 
 /** @param {Bytes} name */
 function mark(name) {
-  return MARK + toBase64(toArray(name));
+  return MARK + toBase64(toArray(name)).replaceAll("/", "_").replaceAll("+", "-");
 }
 
 /** @param {Bytes} name */
 function unmark(name) {
   const marked = typeof name === "string" && name.startsWith(MARK);
-  return marked ? fromArray(toArray({ base64: name.slice(MARK.length) })) : name;
+  return marked ? fromArray(toArray({ base64: name.slice(MARK.length).replaceAll("_", "/").replaceAll("-", "+") })) : name;
 }
 
 /**
- * A name as a segment of a path. Browsers would drop or resolve the names that get a mark.
+ * A name as a segment of a path. Browsers or proxies would change the names that get a mark.
  * @param {Bytes} name
  */
 export function toSegment(name) {
   const encoded = percentEncode(name);
-  return ["", ".", ".."].includes(encoded) || encoded.startsWith(percentEncode(MARK)) ? percentEncode(mark(name)) : encoded;
+  return /^(\.{0,2}$|base64%3A)|%(2F|5C|00)/.test(encoded) ? percentEncode(mark(name)) : encoded;
 }
 
 /** @param {string} segment */
 export function fromSegment(segment) {
   return unmark(percentDecode(segment));
-}
-
-/**
- * @param {Bytes} name
- * @param {string} kind
- */
-export function joinField(name, kind) {
-  return `${typeof name === "string" && !name.startsWith(MARK) ? name : mark(name)}_${kind}`;
-}
-
-/** @param {string} field */
-export function splitField(field) {
-  const at = field.lastIndexOf("_");
-  return { name: unmark(field.slice(0, at)), kind: /** @type {FieldKind} */ (field.slice(at + 1)) };
 }

@@ -1,8 +1,8 @@
 // The dialog that creates a key.
 
-import { get, hasCode, pathOf, request } from "./api.js";
+import { get, hasCode, pathOf, write } from "./api.js";
 import { ask } from "./dialog.js";
-import { bytesEditor, kindEditor, operationEditor } from "./editors.js";
+import { bytesEditor, converted, fieldEditor, numberEditor, typeEditor } from "./editors.js";
 import { objectEditor, put } from "./object.js";
 import { linkTo } from "./route.js";
 import { spell } from "./show.js";
@@ -20,19 +20,30 @@ async function kindsOf(type) {
   return listed ? [first.datatype ?? "object"] : ["object", "map", "set", "gset", "counter", "hll"];
 }
 
+/**
+ * @param {string} type of the new key
+ * @returns {import("./editors.js").Editor<unknown>} its first value, or the operation that writes that value
+ */
+function contentEditor(type) {
+  if (type === "object") return objectEditor();
+  if (type === "map") return converted(fieldEditor(), (field) => ({ update: Object.fromEntries([field]) }));
+  if (type === "counter") return converted(numberEditor("Amount"), (increment) => ({ increment }));
+  return converted(bytesEditor("Member"), (member) => ({ add: [member] }));
+}
+
 /** @param {Bytes[]} known a bucket type, and perhaps a bucket and a key; the dialog asks for the rest */
 export async function createKey(known) {
   const rest = ["Bucket", "Key"].slice(known.length - 1).map((label) => bytesEditor(label));
-  const first = kindEditor(await kindsOf(known[0]), (kind) => (kind === "object" ? objectEditor() : operationEditor(kind)));
+  const first = typeEditor(await kindsOf(known[0]), contentEditor);
 
   async function submit() {
     const names = [...known, ...rest.map((editor) => editor.read())];
     const path = pathOf(names);
-    const { kind, content } = first.read();
+    const { type, content } = first.read();
     const condition = /** @type {const} */ ({ "If-None-Match": "*" });
     try {
-      if (kind === "object") await put(path, /** @type {import("./sibling.js").Sibling} */ (content), condition);
-      else await request(path, { method: "POST", body: kind === "counter" ? { increment: content } : content, condition });
+      if (type === "object") await put(path, /** @type {import("./sibling.js").Sibling} */ (content), condition);
+      else await write("POST", path, { body: content, condition });
     } catch (error) {
       throw hasCode(error, "precondition_failed") ? new Error("This key already exists.") : error;
     }

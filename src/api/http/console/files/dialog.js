@@ -5,10 +5,12 @@ import { button, form, h, messageOf, notice } from "./dom.js";
 /** @import { Child } from "./dom.js" */
 
 /**
+ * Does nothing if a dialog is open, as after a double click, or when content was slow to come.
  * @param {HTMLDialogElement} dialog
  * @returns {AbortSignal} ends with the dialog
  */
 function open(dialog) {
+  if (document.querySelector("dialog[open]")) return AbortSignal.abort();
   const life = new AbortController();
   dialog.addEventListener("close", () => {
     dialog.remove();
@@ -20,7 +22,8 @@ function open(dialog) {
 }
 
 /**
- * The dialog stays open until `submit` succeeds. If it asks before a loss, the focus starts on Cancel.
+ * The dialog stays open until `submit` succeeds. It cannot be cancelled while `submit` runs, because a write that was
+ * sent cannot be taken back. If it asks before a loss, the focus starts on Cancel.
  * @param {object} question
  * @param {string} question.title
  * @param {Child[]} question.content
@@ -30,17 +33,23 @@ function open(dialog) {
  */
 export function ask({ title, content, verb, loss = false, submit }) {
   const dialog = h("dialog", { "aria-label": title }, h("h2", {}, title));
-  const buttons = [
-    button("Cancel", () => dialog.close(), { autofocus: loss }),
-    h("button", { class: loss ? "primary loss" : "primary" }, verb),
-  ];
+  const cancel = button("Cancel", () => dialog.close(), { autofocus: loss });
+  /** @param {boolean} isBusy */
+  function setBusy(isBusy) {
+    cancel.ariaDisabled = String(isBusy);
+    dialog.setAttribute("closedby", isBusy ? "none" : "closerequest");
+  }
+  dialog.addEventListener("cancel", (event) => cancel.ariaDisabled === "true" && event.preventDefault());
   dialog.append(
-    form(content, buttons, async () => {
+    form(content, [cancel, h("button", { class: loss ? "primary loss" : "primary" }, verb)], async () => {
+      setBusy(true);
       try {
         await submit();
       } catch (error) {
         if (dialog.open) throw error;
         notice(messageOf(error), true);
+      } finally {
+        setBusy(false);
       }
       dialog.close();
     }),
@@ -55,8 +64,6 @@ export function ask({ title, content, verb, loss = false, submit }) {
  * @param {Child[]} buttons
  */
 export function tell(title, content, buttons) {
-  // Content that was slow to come must not cover a dialog that has opened since.
-  if (document.querySelector("dialog[open]")) return;
   const dialog = h("dialog", { class: "wide", "aria-label": title }, h("h2", {}, title), content);
   dialog.append(h("div", { class: "buttons" }, ...buttons, button("Close", () => dialog.close(), { class: "primary" })));
   open(dialog);

@@ -1,9 +1,9 @@
-// Controls for bytes, amounts and the first content of a data type. `read` throws if the input is invalid.
+// Controls for bytes, numbers and the values of a document. `read` throws if the input is invalid.
 
-import { fromHex, joinField, toArray, toHex } from "./bytes.js";
+import { fromHex, toArray, toHex } from "./bytes.js";
+import { asBytes, asString, bytesOf, keyOf, typeOf } from "./document.js";
 import { button, fill, h, labelled, messageOf, select } from "./dom.js";
-import { indented, jsonFault } from "./json.js";
-import { showBytes } from "./show.js";
+import { indented, jsonFault, parseExactly } from "./json.js";
 
 /** @import { Bytes } from "./bytes.js" */
 /**
@@ -13,7 +13,7 @@ import { showBytes } from "./show.js";
 
 /** Browsers stall on controls with much more. */
 const EDITABLE_BYTES_MAX = 256 * 1024;
-const FIELD_KINDS = ["register", "counter", "flag", "set", "map"];
+const LEAF_TYPES = ["string", "number", "boolean", "null", "time", "bytes", "list"];
 const VERBATIM = { autocomplete: "off", autocapitalize: "off", autocorrect: "off", spellcheck: "false" };
 
 /** @param {Bytes} bytes */
@@ -89,92 +89,112 @@ export function bytesEditor(label, initial = "", lines = 1) {
   return { node: h("div", {}, labelled(label, input, format), indent, problem), read };
 }
 
-/** @returns {Editor<string>} digits, as a number would be rounded beyond 2^53 */
-export function amountEditor() {
-  const input = h("input", { ...VERBATIM, value: 1 });
+/**
+ * @param {string} label
+ * @param {unknown} initial
+ * @returns {Editor<unknown>} a number that keeps all its digits
+ */
+export function numberEditor(label, initial = 1) {
+  const input = h("input", { ...VERBATIM, value: JSON.stringify(initial) });
   function read() {
-    if (!/^\s*[-+]?\d+\s*$/.test(input.value)) throw new Error("The amount must be a whole number, such as 5 or -3.");
-    return BigInt(input.value).toString();
+    const text = input.value.trim().replace(/^\+/, "");
+    if (!/^-?\d/.test(text) || jsonFault(text)) throw new Error("Enter a number, such as 5 or -3.");
+    return parseExactly(text);
   }
-  return { node: labelled("Amount", input), read };
+  return { node: labelled(label, input), read };
 }
 
 /**
- * A choice of kinds, and below it the editor for the chosen one.
+ * A choice of types, and below it the editor for the chosen one.
  * @template T
- * @param {string[]} kinds
- * @param {(kind: string) => Editor<T>} editorFor
- * @returns {Editor<{kind: string, content: T}> & {choice: HTMLSelectElement}}
+ * @param {string[]} types
+ * @param {(type: string) => Editor<T>} editorFor
+ * @returns {Editor<{type: string, content: T}>}
  */
-export function kindEditor(kinds, editorFor) {
-  const kind = select(kinds);
-  let editor = editorFor(kind.value);
+export function typeEditor(types, editorFor, first = types[0]) {
+  const choice = select(types);
+  choice.value = first;
+  let editor = editorFor(first);
   const slot = h("div", {}, editor.node);
-  kind.addEventListener("change", () => {
-    editor = editorFor(kind.value);
+  choice.addEventListener("change", () => {
+    editor = editorFor(choice.value);
     fill(slot, editor.node);
   });
   return {
-    node: h("div", {}, kinds.length > 1 && labelled("Kind", kind), slot),
-    choice: kind,
-    read: () => ({ kind: kind.value, content: editor.read() }),
+    node: h("div", {}, types.length > 1 && labelled("Type", choice), slot),
+    read: () => ({ type: choice.value, content: editor.read() }),
   };
 }
 
 /**
- * A name may be typed with its suffix, as tables and queries show it. The suffix then selects the kind.
- * @returns {Editor<object>} the operation that writes one field of a map
+ * @template T, U
+ * @param {Editor<T>} editor
+ * @param {(value: T) => U} convert
+ * @returns {Editor<U>}
  */
-export function fieldEditor() {
-  const name = bytesEditor("Field name");
-  const value = kindEditor(FIELD_KINDS, operationEditor);
-  const result = h("p", { class: "hint" });
-  let isEdited = false;
-  function fullName() {
-    const [typed, kind] = [name.read(), value.choice.value];
-    return joinField(typeof typed === "string" && typed.endsWith(`_${kind}`) ? typed.slice(0, -kind.length - 1) : typed, kind);
-  }
-  function showResult() {
-    try {
-      fill(result, "Stored as ", showBytes(fullName()));
-    } catch {
-      // The hexadecimal name is incomplete.
-      fill(result);
-    }
-  }
-  // This waits for the whole name, because "user_settings" passes through "user_set".
-  name.node.addEventListener("change", ({ target }) => {
-    const kind = FIELD_KINDS.find((kind) => target instanceof HTMLInputElement && target.value.endsWith(`_${kind}`));
-    if (!kind || kind === value.choice.value || isEdited) return;
-    value.choice.value = kind;
-    value.choice.dispatchEvent(new Event("change"));
-  });
-  value.node.addEventListener("input", () => (isEdited = true));
-  name.node.addEventListener("input", showResult);
-  value.choice.addEventListener("change", showResult);
-  return { node: h("div", {}, name.node, result, value.node), read: () => ({ update: { [fullName()]: value.read().content } }) };
+export function converted({ node, read }, convert) {
+  return { node, read: () => convert(read()) };
 }
 
 /**
- * @param {string} kind of a field, or a data type
- * @returns {Editor<unknown>} the operation that gives it some content
+ * @param {string} type
+ * @param {any} [initial] a value of that type
+ * @returns {Editor<unknown>}
  */
-export function operationEditor(kind) {
-  switch (kind) {
-    case "register":
-      return bytesEditor("Value");
-    case "counter":
-      return amountEditor();
-    case "flag":
-      // To disable a flag is a removal, which needs a context.
-      return { node: h("p", { class: "hint" }, "New flags are enabled."), read: () => true };
-    case "map": {
-      const { node, read } = fieldEditor();
-      return { node: h("fieldset", {}, h("legend", {}, "First field of the map"), node), read };
+function editorOfType(type, initial) {
+  switch (type) {
+    case "string":
+    case "bytes": {
+      const bytes = bytesOf(initial ?? "");
+      const editor = bytesEditor("Value", bytes, /\\[nr]|.{60}/.test(JSON.stringify(bytes)) ? 8 : 1);
+      return converted(editor, type === "string" ? asString : asBytes);
     }
+    case "number":
+      return numberEditor("Value", initial);
+    case "boolean": {
+      const choice = select(initial === false ? ["false", "true"] : ["true", "false"]);
+      return { node: labelled("Value", choice), read: () => choice.value === "true" };
+    }
+    case "null":
+      return { node: h("div"), read: () => null };
+    case "time": {
+      const input = h("input", { ...VERBATIM, value: initial?.$time ?? new Date().toISOString() });
+      return { node: labelled("Value", input), read: () => ({ $time: input.value.trim() }) };
+    }
+    case "list":
+      return converted(jsonEditor("Value", indented(JSON.stringify(initial ?? []))), (text) => {
+        if (!text.trim().startsWith("[")) throw new Error("A list must be a JSON array, such as [1, 2].");
+        return parseExactly(text);
+      });
+    case "set":
+      return converted(bytesEditor("Member"), (member) => ({ $set: [asString(member)] }));
     default: {
-      const { node, read } = bytesEditor("Member");
-      return { node, read: () => ({ add: [read()] }) };
+      const { node, read } = fieldEditor();
+      const fields = h("fieldset", {}, h("legend", {}, "First field of the object"), node);
+      return { node: fields, read: () => Object.fromEntries([read()]) };
     }
   }
+}
+
+/**
+ * Edits a value that is neither a set nor an object. The user may also change its type.
+ * @param {unknown} initial
+ */
+export function leafEditor(initial) {
+  const own = typeOf(initial);
+  const editor = typeEditor(LEAF_TYPES, (type) => editorOfType(type, type === own ? initial : undefined), own);
+  editor.node.lastElementChild?.querySelector("input, textarea, select")?.setAttribute("autofocus", "");
+  return converted(editor, ({ content }) => content);
+}
+
+/** @returns {Editor<[string, unknown]>} the key and the value of a new field */
+export function fieldEditor() {
+  const name = bytesEditor("Field name");
+  const value = typeEditor([...LEAF_TYPES, "set", "object"], editorOfType);
+  /** @returns {[string, unknown]} */
+  function read() {
+    if (name.read() === "") throw new Error("Enter a name for the field.");
+    return [keyOf(name.read()), value.read().content];
+  }
+  return { node: h("div", {}, name.node, value.node), read };
 }

@@ -14,7 +14,7 @@ const SILENCE_MS = 30000;
  * @param {import("./route.js").Route} route of a bucket
  * @param {AbortSignal} signal
  * @param {() => void} refresh
- * @returns {HTMLElement} says whether the page is live. It stays empty for a bucket without a feed.
+ * @returns {HTMLElement} says whether the page is live
  */
 export function followKeys({ names, prefix }, signal, refresh) {
   const state = h("span", { class: "state", role: "status" });
@@ -43,14 +43,14 @@ export function followKeys({ names, prefix }, signal, refresh) {
   whileVisible(signal, async (visible) => {
     // A refusal by the feed would count as an error in the charts. A user who may not read properties has to try it.
     const properties = await get(`${pathOf(names)}/props`, [], visible).catch(() => ({}));
-    if (!wasLive && properties.changes_retention_ms === null) return;
+    if (!wasLive && properties.changes_retention_ms === null) return show("Not live: the bucket has no change feed");
     while (!visible.aborted) {
       try {
         await refreshAndWait(visible);
       } catch (error) {
         if (visible.aborted) return;
         const goesOn = isPassing(error) || hasCode(error, "gone");
-        if (wasLive) show(goesOn ? "Reconnecting" : "Not live", messageOf(error));
+        show(goesOn && wasLive ? "Reconnecting" : "Not live", messageOf(error));
         if (!goesOn) return;
         await sleep(PACE_MS);
       }

@@ -1,4 +1,4 @@
-// JSON as text. It is never rebuilt from a parsed value, which would round numbers and reorder members.
+// Parses and indents JSON without rounding its numbers.
 
 const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g;
 const INDENTED_CHARACTERS_MAX = 1024 * 1024;
@@ -22,6 +22,21 @@ export function jsonFault(bytes) {
   } catch (error) {
     return /** @type {Error} */ (error).message;
   }
+}
+
+/**
+ * Like `JSON.parse`, but `JSON.stringify` writes each number of the result with its original digits.
+ * @param {string} text
+ * @returns {any}
+ */
+export function parseExactly(text) {
+  /** @type {(key: string, value: unknown, context?: {source: string}) => unknown} */
+  const keepDigits = (_, value, context) => {
+    if (typeof value !== "number" || String(value) === context?.source) return value;
+    if (!context) throw new Error("This browser would round numbers. The console needs a newer version.");
+    return /** @type {any} */ (JSON).rawJSON(context.source);
+  };
+  return JSON.parse(text, keepDigits);
 }
 
 /**

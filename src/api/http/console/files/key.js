@@ -77,7 +77,7 @@ function askToDelete(key, name, shown) {
   const extent = isPlain ? "This deletes the values that you see." : "This deletes the entire value, including changes that you have not seen.";
   const question = { title: "Delete this key?", content: [h("p", {}, showBytes(name)), h("p", {}, extent)], verb: "Delete", loss: true };
   if (isPlain) askToReplace(key, shown, question, () => ({ deleted: true }));
-  else ask({ ...question, submit: () => deleteKey(key.path) });
+  else ask({ ...question, submit: () => deleteKey(key) });
 }
 
 /**

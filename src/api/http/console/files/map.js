@@ -1,29 +1,32 @@
-// A map as a tree. Each open node reads its own page, so the size of the map does not matter.
+// A map as a tree, with one row for each name. Each open node reads its own page, so the size of the map does not matter.
 
-import { hasCode } from "./api.js";
-import { joinField, splitField } from "./bytes.js";
+import { fromArray, toArray } from "./bytes.js";
 import { ask } from "./dialog.js";
+import { keyOf, nameOf } from "./document.js";
 import { button, h, keyedRows, notice } from "./dom.js";
 import { bytesEditor, fieldEditor } from "./editors.js";
-import { leafCells } from "./leaf.js";
+import { leafCells, showValue } from "./leaf.js";
 import { PAGE_SIZE, countButton, jsonButton, pager } from "./part.js";
 import { addMemberButton, setPanel } from "./set.js";
 import { changing, showBytes, spell } from "./show.js";
 
 /** @import { Bytes } from "./bytes.js" */
 /** @import { Panel, Part } from "./part.js" */
-/** @typedef {{name: string, value?: any, context: string}} Field with the context of its page */
-/** @typedef {{toOpen: number}} Tree how many more sets and maps open by themselves */
+/** @typedef {{type: string, value?: any}} Typed a set or an object has no value here */
+/** @typedef {Typed & {name: string, siblings?: Typed[]}} Field */
+/** @typedef {{toOpen: number}} Tree how many more sets and objects open by themselves */
 
 /**
- * What a kind of field puts into its row.
+ * What a value puts into its row.
  * @typedef {object} Cells
- * @property {HTMLElement} label
  * @property {HTMLElement} [value]
  * @property {HTMLElement[]} buttons
  * @property {HTMLElement} [below]
- * @property {(field: Field) => void} show
+ * @property {(value: any) => void} show
  */
+
+/** @param {Field} field */
+const valuesOf = (field) => field.siblings ?? [field];
 
 /**
  * @param {Part} part
@@ -32,86 +35,100 @@ import { changing, showBytes, spell } from "./show.js";
 function addFieldButton(part, name) {
   function add() {
     const { node, read } = fieldEditor();
-    const submit = () => part.update(read()).then(() => notice("Added."));
-    const hint = h("p", { class: "hint" }, "If a field with this name and kind already exists, it is updated.");
-    ask({ title: `Add a field to ${name}`, content: [node, hint], verb: "Add", submit });
+    async function submit() {
+      const [key, value] = read();
+      await part.child(key).update(value, { isNew: true });
+      notice("Added.");
+    }
+    ask({ title: `Add a field to ${name}`, content: [node], verb: "Add", submit });
   }
   return button("Add field", add, { "aria-label": `Add field to ${name}` });
 }
 
 /**
  * @param {Part} part the field
- * @param {Field} field
+ * @param {string} name
+ * @param {string} type
  * @param {Tree} tree
  * @returns {Cells}
  */
-function branchCells(part, field, tree) {
-  const { name, kind } = splitField(field.name);
-  const title = spell(name);
-  const panel = kind === "map" ? mapPanel(part, title, tree) : setPanel(part, title);
-  const below = h("div", { class: "branch", hidden: tree.toOpen-- <= 0 }, panel.node);
-  const label = button(showBytes(name), toggle, { class: "toggle" });
-  function toggle() {
-    below.hidden = !below.hidden;
-    show();
-  }
-  function show() {
-    label.setAttribute("aria-expanded", String(!below.hidden));
-    if (!below.hidden) panel.refresh();
-  }
-  const buttons = [jsonButton(part, title), (kind === "map" ? addFieldButton : addMemberButton)(part, title)];
-  return { label, buttons, below, show };
+function branchCells(part, name, type, tree) {
+  const panel = type === "object" ? mapPanel(part, name, tree) : setPanel(part, name);
+  const below = h("div", { class: "branch", hidden: tree.toOpen <= 0 }, panel.node);
+  const adding = (type === "object" ? addFieldButton : addMemberButton)(part, name);
+  return { buttons: [adding], below, show: () => below.hidden || panel.refresh() };
+}
+
+/**
+ * @param {Part} part the field
+ * @param {Bytes} name
+ * @param {boolean} hasBranch
+ */
+async function askToRemove(part, name, hasBranch) {
+  // A removal with the context of this read spares later writes. Reading a set or an object could take long.
+  const seen = hasBranch ? undefined : await part.read("value");
+  const extent = seen ? showValue(seen.value) : "This removes the entire field, including changes that you have not seen.";
+  const submit = () => (seen ? part.remove({ $unset: true }, seen.context, "value") : part.update({ $unset: true }));
+  ask({ title: "Remove this field?", content: [h("p", {}, showBytes(name)), h("p", {}, extent)], verb: "Remove", loss: true, submit });
 }
 
 /**
  * @param {Part} map
- * @param {Field} current
+ * @param {Field} field
  * @param {Tree} tree
  * @returns {import("./dom.js").Row<Field>}
  */
-function fieldRow(map, current, tree) {
-  const { name, kind } = splitField(current.name);
-  const isBranch = kind === "set" || kind === "map";
-  const cells = (isBranch ? branchCells : leafCells)(map.child(current.name), current, tree);
-
-  function remove() {
-    // The context of a page does not cover what is inside its sets and maps.
-    const context = isBranch ? undefined : current.context;
-    const warning = isBranch && h("p", {}, "This removes the entire field, including changes that you have not seen.");
-    const submit = () => map.update({ remove: [current.name] }, context);
-    ask({ title: `Remove this ${kind}?`, content: [h("p", {}, showBytes(name)), warning], verb: "Remove", loss: true, submit });
+function fieldRow(map, field, tree) {
+  const [part, name] = [map.child(field.name), nameOf(field.name)];
+  const title = spell(name);
+  const types = valuesOf(field).map(({ type }) => type);
+  const all = types.map((type) => (["set", "object"].includes(type) ? branchCells(part, title, type, tree) : leafCells(part, title, type, !field.siblings)));
+  const branches = all.flatMap(({ below }) => below ?? []);
+  tree.toOpen -= branches.length;
+  const label = branches.length ? button(showBytes(name), toggle, { class: "toggle" }) : h("span", { class: "leaf" }, showBytes(name));
+  function toggle() {
+    for (const branch of branches) branch.hidden = !branch.hidden;
+    show(field);
   }
-  const removal = button("Remove", remove, { class: "loss", "aria-label": `Remove ${kind} ${spell(name)}` });
+  /** @param {Field} now */
+  function show(now) {
+    field = now;
+    if (branches.length) label.ariaExpanded = String(!branches[0].hidden);
+    valuesOf(now).forEach(({ value }, at) => all[at].show(value));
+  }
+  const removal = button("Remove", () => askToRemove(part, name, branches.length > 0), { class: "loss", "aria-label": `Remove field ${title}` });
+  const json = branches.length > 0 && !field.siblings && jsonButton(part, title);
   const row = h(
     "div",
-    { class: "field", role: "group", "aria-label": `${kind} ${spell(name)}` },
-    h("span", { class: "name" }, cells.label, h("span", { class: "kind" }, kind)),
-    cells.value,
-    h("span", { class: "actions" }, ...cells.buttons, removal),
+    { class: "field", role: "group", "aria-label": `${field.type} ${title}` },
+    h("span", { class: "name" }, label, h("span", { class: "kind" }, field.siblings ? `siblings: ${types.join(", ")}` : field.type)),
+    ...all.map(({ value }) => value),
+    h("span", { class: "actions" }, json, ...all.flatMap(({ buttons }) => buttons), removal),
   );
-  return { node: h("li", {}, row, cells.below), show: (field) => cells.show((current = field)) };
+  return { node: h("li", {}, row, ...branches), show };
 }
 
 /**
- * A page begins after its position. One that was sought begins with the fields of that name, of which the counter is first.
+ * A position just before a name. No text lies between the two, because UTF-8 never has the byte 255.
+ * @param {Bytes} name
+ */
+function before(name) {
+  const bytes = [...toArray(name)];
+  const last = bytes.pop();
+  return last === undefined ? undefined : keyOf(fromArray(Uint8Array.from(last ? [...bytes, last - 1, 255] : bytes)));
+}
+
+/**
+ * A page begins after its position. One that was sought begins with that name itself, if the map has it.
  * @param {Part} part
  * @param {{after?: Bytes, sought?: boolean}} position
  * @returns {Promise<{fields: Field[], next: string | null, missing: Bytes | null}>}
  */
 async function readPage(part, { after, sought }) {
   const name = after ?? "";
-  const counter = joinField(name, "counter");
-  /** @type {{fields: Field[], next: string | null, context: string}} */
-  const page = await part.read("fields", [["after", sought ? counter : after], ["limit", PAGE_SIZE]]);
-  const fields = page.fields.map((field) => ({ ...field, context: page.context }));
-  if (!sought) return { fields, next: page.next, missing: null };
-  try {
-    fields.unshift({ ...(await part.child(counter).read("value")), name: counter });
-  } catch (error) {
-    if (!hasCode(error, "no_such_field")) throw error;
-  }
-  const found = fields.some((field) => field.name === joinField(name, splitField(field.name).kind));
-  return { fields, next: page.next, missing: found ? null : name };
+  /** @type {{fields: Field[], next: string | null}} */
+  const { fields, next } = await part.read("fields", [["after", sought ? before(name) : after], ["limit", PAGE_SIZE]]);
+  return { fields, next, missing: sought && !fields.some((field) => field.name === keyOf(name)) ? name : null };
 }
 
 /**
@@ -122,7 +139,7 @@ async function readPage(part, { after, sought }) {
  */
 export function mapPanel(part, name, tree = { toOpen: 12 }) {
   const list = h("ul", { class: "fields", "aria-label": `Fields of ${name}` });
-  const showFields = keyedRows(list, (/** @type {Field} */ field) => field.name, (field) => fieldRow(part, field, tree));
+  const showFields = keyedRows(list, (/** @type {Field} */ field) => JSON.stringify([field.name, valuesOf(field).map(({ type }) => type)]), (field) => fieldRow(part, field, tree));
   const hint = h("p", { class: "hint", role: "status" });
   const showHint = changing(
     hint,
@@ -139,7 +156,7 @@ export function mapPanel(part, name, tree = { toOpen: 12 }) {
 
   function find() {
     const { node, read } = bytesEditor("Field name");
-    const advice = h("p", { class: "hint" }, "Enter a name or prefix, without a suffix such as _set.");
+    const advice = h("p", { class: "hint" }, "Enter a name or a prefix.");
     ask({ title: `Find a field of ${name}`, content: [node, advice], verb: "Find", submit: () => pages.seek(read()) });
   }
 

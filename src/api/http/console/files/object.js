@@ -1,6 +1,6 @@
 // Writes of a plain object.
 
-import { get, queryOf, request } from "./api.js";
+import { get, write } from "./api.js";
 import { h, notice } from "./dom.js";
 import { bytesEditor } from "./editors.js";
 import { isJsonType, jsonFault } from "./json.js";
@@ -40,17 +40,18 @@ export function objectEditor(sibling = { content_type: "text/plain" }) {
  */
 export function put(path, { value = "", content_type, charset, content_encoding, meta, indexes, links }, condition, context) {
   const body = { value, content_type, charset, content_encoding, meta, indexes, links, context };
-  return request(path, { method: "PUT", body, condition });
+  return write("PUT", path, { body, condition });
 }
 
 /**
- * @param {string} path of the key
+ * @param {import("./part.js").Part} key
  * @param {import("./api.js").Condition} [condition]
  * @param {string} [context]
  */
-export async function deleteKey(path, condition, context) {
-  await request(path + queryOf([["context", context]]), { method: "DELETE", condition });
-  notice("Deleted.");
+export async function deleteKey(key, condition, context) {
+  await write("DELETE", key.path, { condition, context });
+  const remains = (await key.tag().catch(() => "*")) !== "*";
+  notice(remains ? "The key still exists, because another client has written a value that you had not seen." : "Deleted.", remains);
 }
 
 /**
@@ -73,11 +74,11 @@ export function askToReplace(key, { siblings: seen = [], context }, question, re
       const newer = marked([...seen, ...(now.siblings ?? [])]).slice(seen.length);
       return newer.flatMap((sibling) => [showValue(sibling), showMetadata(sibling)]);
     },
-    write(now, tag) {
+    save(now, tag) {
       const sibling = replacement();
       const condition = { "If-Match": tag };
       const covered = isIntact(now) ? context : now.context;
-      return sibling.deleted ? deleteKey(key.path, condition, covered) : put(key.path, sibling, condition, covered);
+      return sibling.deleted ? deleteKey(key, condition, covered) : put(key.path, sibling, condition, covered);
     },
   });
 }

@@ -14,7 +14,7 @@ const ATTEMPTS_MAX = 4;
  * @typedef {object} Target
  * @property {() => Promise<T>} read the present value
  * @property {(now: T) => import("./dom.js").Child[] | undefined} conflict shows the newer write that would be lost, if any
- * @property {(now: T, tag: string) => Promise<unknown>} write on the condition that the key has this tag
+ * @property {(now: T, tag: string) => Promise<unknown>} save on the condition that the key has this tag
  */
 
 /**
@@ -23,7 +23,7 @@ const ATTEMPTS_MAX = 4;
  * @param {Omit<Parameters<typeof ask>[0], "submit">} question
  * @param {Target<T>} target
  */
-export function askToOverwrite(part, question, { read, conflict, write }) {
+export function askToOverwrite(part, question, { read, conflict, save }) {
   const newer = warning("Overwrite the other change");
   const unguarded = warning("Accept the risk");
 
@@ -47,7 +47,7 @@ export function askToOverwrite(part, question, { read, conflict, write }) {
       unguarded.raise("", h("p", {}, "Saving may overwrite a concurrent write. This key is too busy or too large to check for conflicts."));
       unguarded.check();
     }
-    if (!closed.aborted) await write(now, tag);
+    if (!closed.aborted) await save(now, tag);
   }
 
   async function submit() {

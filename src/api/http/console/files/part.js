@@ -1,6 +1,6 @@
 // A key or a field inside its map: how to read and update it, and how to go through it in pages.
 
-import { DELETED, Problem, get, hasCode, request } from "./api.js";
+import { DELETED, Problem, getData, hasCode, request, write } from "./api.js";
 import { button, h, notice } from "./dom.js";
 import { loader } from "./live.js";
 import { plural } from "./show.js";
@@ -38,7 +38,7 @@ export class Part {
   read(what, query = [], signal = this.signal) {
     /** @type {Query} */
     const fields = this.fields.map((field) => ["field", field]);
-    return get(`${this.path}/${what}`, [...fields, ...query], signal);
+    return getData(`${this.path}/${what}`, [...fields, ...query], signal);
   }
 
   /** The entity tag of the whole key, or `*` if that is gone or too large to read. */
@@ -52,16 +52,36 @@ export class Part {
   }
 
   /**
-   * @param {unknown} operation on this part
-   * @param {string} [context]
-   * @param {string} tag that the key must have; by default it must only exist
+   * @param {unknown} change of this field, or the operation of a counter or set
+   * @param {{context?: string, tag?: string, isNew?: boolean}} guards by default, the key must only exist
    */
-  async update(operation, context, tag = "*") {
-    const whole = this.fields.reduceRight((inner, field) => ({ update: { [field]: inner } }), operation);
-    const body = { .../** @type {object} */ (whole), context };
-    await request(this.path, { method: "POST", body, condition: { "If-Match": tag } }).catch((error) => {
-      throw tag === "*" && hasCode(error, "precondition_failed") ? new Error(DELETED) : error;
-    });
+  async update(change, { context, tag = "*", isNew = false } = {}) {
+    const nested = this.fields.reduceRight((inner, field) => ({ [field]: inner }), change);
+    const require = isNew ? [{ field: this.fields, exists: false }] : undefined;
+    const body = { .../** @type {object} */ (this.fields.length ? { update: nested } : nested), context, require };
+    try {
+      await write("POST", this.path, { body, condition: { "If-Match": tag } });
+    } catch (error) {
+      if (tag !== "*" || !hasCode(error, "precondition_failed")) throw error;
+      throw new Error(isNew && (await this.has("value")) ? "A field with this name already exists." : DELETED, { cause: error });
+    }
+  }
+
+  /** @param {string} what */
+  has(what) {
+    const isMissing = (/** @type {unknown} */ error) => hasCode(error, "not_found", "no_such_field", "no_such_member");
+    return this.read(what).then(() => true, (error) => hasCode(error, "wrong_type") || (!isMissing(error) && Promise.reject(error)));
+  }
+
+  /**
+   * Removes what a context covers, and tells the user if a later write has kept the item.
+   * @param {unknown} change
+   * @param {string} context
+   * @param {string} what reads the item
+   */
+  async remove(change, context, what) {
+    await this.update(change, { context });
+    if (await this.has(what).catch(() => false)) notice("It was not removed, because another client has just written it.", true);
   }
 }
 

@@ -1,7 +1,8 @@
 // A page of keys as a table, with the beginning of each value.
 
-import { get, hasCode } from "./api.js";
-import { splitField, toArray } from "./bytes.js";
+import { get, getData, hasCode } from "./api.js";
+import { toArray } from "./bytes.js";
+import { asString, outline } from "./document.js";
 import { h, keyedRows, setText } from "./dom.js";
 import { expiryNote } from "./expiry.js";
 import { linkTo } from "./route.js";
@@ -19,47 +20,23 @@ const VALUE_BYTES_MAX = 8192;
  * @param {AbortSignal} signal
  */
 export function getWithValues(path, query, signal) {
-  return get(path, [...query, ["values", "true"], ["value_bytes_max", VALUE_BYTES_MAX]], signal).catch((error) =>
+  return getData(path, [...query, ["values", "true"], ["value_bytes_max", VALUE_BYTES_MAX]], signal).catch((error) =>
     hasCode(error, "forbidden") ? get(path, query, signal) : Promise.reject(error),
   );
 }
 
 /**
- * @param {string} kind of a field, or a data type
+ * @param {string} type of a key
  * @param {any} value
- * @returns {string}
  */
-function outline(kind, value) {
-  switch (kind) {
-    case "map": {
-      const fields = Object.keys(value).map((field) => ({ ...splitField(field), inner: value[field] }));
-      return `{${fields.map(({ name, kind, inner }) => `${outline("register", name)}: ${outline(kind, inner)}`).join(", ")}}`;
-    }
-    case "set":
-    case "gset":
-      return `[${value.map((/** @type {Bytes} */ member) => outline("register", member)).join(", ")}]`;
-    case "flag":
-      return value ? "on" : "off";
-    case "counter":
-      return showInteger(value);
-    case "hll":
-      return `about ${plural(value, "member")}`;
-    default:
-      return typeof value === "string" ? value : spell(value ?? "");
-  }
+function summary(type, value) {
+  if (type === "hll") return `about ${plural(value, "member")}`;
+  return type === "counter" ? showInteger(value) : outline(type === "map" ? value : value.map(asString));
 }
 
 /** @param {string} text */
 function line(text) {
   return showSummary(text.replace(/[\r\n]\s*/g, " ").trim() || text);
-}
-
-/**
- * @param {string} kind of a map field
- * @param {any} value
- */
-export function previewField(kind, value) {
-  return kind === "register" ? showBytes(value ?? "") : line(outline(kind, value));
 }
 
 /** @param {Listed} listed */
@@ -68,7 +45,7 @@ export function preview({ type, value, siblings = [], too_large, error }) {
   if (error) return h("span", { class: "problem" }, error.detail ?? error.title);
   if (type === null) return hint("Deleted");
   if (too_large) return hint("Too large for a preview");
-  if (type !== "object") return line(outline(type, value));
+  if (type !== "object") return line(summary(type, value));
   const { value: bytes = "", content_type = "binary" } = siblings.find(({ deleted }) => !deleted) ?? {};
   return typeof bytes === "string" ? line(bytes) : hint(`${spell(content_type)}, ${plural(toArray(bytes).length, "byte")}`);
 }

@@ -1,6 +1,6 @@
 // The properties of a bucket, and when its keys expire.
 
-import { get, pathOf } from "./api.js";
+import { getData, pathOf } from "./api.js";
 import { fill, h, setText } from "./dom.js";
 import { loader } from "./live.js";
 import { plural, showBytes, spell } from "./show.js";
@@ -26,7 +26,7 @@ export function propertiesPanel(bucket, signal) {
   const hint = h("span", { class: "hint" });
   const list = h("dl");
   const { problem, refresh } = loader(signal, async () => {
-    const { props, expire_after_ms } = await get(`${pathOf(bucket)}/props`, [], signal);
+    const { props, expire_after_ms } = await getData(`${pathOf(bucket)}/props`, [], signal);
     setText(hint, ` · ${expiry(expire_after_ms, props.expire_at_field)}`);
     const rows = Object.entries(props).flatMap(([name, value]) => [
       h("dt", {}, showBytes(name)),

@@ -1,18 +1,15 @@
 // The dialog that edits a whole map as JSON.
 
-import { DELETED, get, hasCode, request } from "./api.js";
+import { DELETED, getData, hasCode, write } from "./api.js";
 import { showBlock } from "./block.js";
 import { ask } from "./dialog.js";
 import { h } from "./dom.js";
 import { jsonEditor } from "./editors.js";
 import { warning } from "./warning.js";
 
-/**
- * Reads the map as text. Parsing loses nothing, because the server sends large counters as strings.
- * @param {import("./part.js").Part} key
- */
+/** @param {import("./part.js").Part} key */
 async function read(key) {
-  const map = await get(key.path, [], key.signal).catch((error) => Promise.reject(hasCode(error, "not_found") ? new Error(DELETED) : error));
+  const map = await getData(key.path, [], key.signal).catch((error) => Promise.reject(hasCode(error, "not_found") ? new Error(DELETED) : error));
   return { text: JSON.stringify(map.value ?? {}, null, 2), context: map.context };
 }
 
@@ -23,21 +20,20 @@ async function read(key) {
  */
 export async function editAsJson(key, name) {
   let seen = await read(key);
-  if (document.querySelector("dialog[open]")) return;
   const editor = jsonEditor("Fields", seen.text);
   const newer = warning("Overwrite the other change");
   async function submit() {
     const json = `{"value": ${editor.read()}, "context": ${JSON.stringify(seen.context)}}`;
     newer.check();
     try {
-      await request(key.path, { method: "PUT", json });
+      await write("PUT", key.path, { json });
     } catch (error) {
       if (!hasCode(error, "precondition_failed")) throw error;
       seen = await read(key);
       newer.raise(seen.context, h("p", {}, "The map has changed since you opened the dialog. It is now:"), showBlock(seen.text));
-      throw new Error("Nothing was saved, because another client has changed the map.");
+      throw new Error("Nothing was saved, because another client has changed the map.", { cause: error });
     }
   }
-  const hint = h("p", { class: "hint" }, "Each name ends in _register, _counter, _flag, _set or _map. Fields that you leave out are removed.");
+  const hint = h("p", { class: "hint" }, 'Fields that you leave out are removed. A set is {"$set": [...]}, and a time is {"$time": "..."}.');
   ask({ title: `Edit ${name} as JSON`, content: [editor.node, hint, newer.node], verb: "Save", submit });
 }

@@ -8,7 +8,7 @@ import { showBytes, spell } from "./show.js";
 /** @import { Bytes } from "./bytes.js" */
 /** @typedef {{names: Bytes[], prefix?: Bytes, query?: Bytes, sort?: Bytes, after?: Bytes}} Route */
 
-const DATA = /^#\/types(?:\/([^/?]+)(?:\/buckets\/([^/?]+)(?:\/keys\/([^/?]+))?)?)?(?:\?(.*))?$/;
+const DATA = /^#\/types(?:\/([^/?]+)(?:\/buckets\/([^/?]+)(?:\/keys\/([^/?]+))?)?)?\/?(?:\?(.*))?$/;
 
 /** @param {Route} route */
 export function linkTo({ names, prefix, query, sort, after }) {

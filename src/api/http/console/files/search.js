@@ -30,15 +30,15 @@ function textOf(bytes) {
 }
 
 /**
- * An empty query leads back to the list of keys. A new query keeps the sort order.
+ * An empty query leads back to the list of keys. A new query keeps the prefix and the sort order.
  * @param {Route} route
  * @param {() => void} refresh
  */
-function queryForm({ names, query = "", sort }, refresh) {
-  const input = h("input", { placeholder: "age_counter:[18 TO *]", spellcheck: "false", autocapitalize: "off" });
+function queryForm({ names, prefix, query = "", sort }, refresh) {
+  const input = h("input", { placeholder: "age:[18 TO *]", spellcheck: "false", autocapitalize: "off" });
   input.value = textOf(query);
   const node = form([labelled("Keys whose fields match", input)], [h("button", {}, "Search")], () => {
-    const link = linkTo({ names, query: input.value.trim(), sort });
+    const link = linkTo({ names, prefix, query: input.value.trim(), sort });
     if (link === location.hash) refresh();
     else location.hash = link;
   });
@@ -65,10 +65,9 @@ export function searchBox(route, hasIndex, refresh) {
  */
 export function searchView(route, signal) {
   const { names, prefix, query, sort, after } = route;
-  // Other buckets may share the index.
-  const [type, bucket] = names.map((name) => textOf(name).replace(/["\\]/g, "\\$&"));
-  const ofPrefix = prefix ? ` AND _yz_rk:${textOf(prefix).replace(/\W/gu, "\\$&")}*` : "";
-  const filter = `_yz_rt:"${type}" AND _yz_rb:"${bucket}"${ofPrefix}`;
+  /** @type {import("./api.js").Query} other buckets may share the index */
+  const scope = [["type", names[0]], ["bucket", names[1]]];
+  const filter = prefix ? `_yz_rk:${textOf(prefix).replace(/\W/gu, "\\$&")}*` : undefined;
   const warnings = h("div", { class: "warnings" });
   const [count, slot] = [h("p", { class: "hint", role: "status" }), h("div")];
   const pager = pageLinks(route, "Pages");
@@ -77,11 +76,12 @@ export function searchView(route, signal) {
   const { problem, refresh } = loader(signal, async () => {
     const index = await indexOf(names, signal);
     if (!index) throw new Error("This bucket has no search index.");
+    if (typeof prefix === "object") throw new Error("A search cannot be limited to a binary prefix.");
     const path = `/search/${toSegment(index)}`;
-    const page = await getWithValues(path, [["q", query], ["filter", filter], ["sort", sort], ["fields", "_yz_rk"], ["start", after]], signal);
+    const page = await getWithValues(path, [...scope, ["q", query], ["filter", filter], ["sort", sort], ["fields", "_yz_rk"], ["start", after]], signal);
     /** @param {{message: string}} warning */
     const show = ({ message }) => h("p", { class: "warning", role: "alert" }, `Warning: ${message}`);
-    fill(warnings, ...(page.warnings ?? []).map(show), "missing" in page && unindexedPanel(path, page, signal));
+    fill(warnings, ...(page.warnings ?? []).map(show), "missing" in page && unindexedPanel(path, scope, page, signal));
     // Each sibling that matches is a hit.
     /** @type {any[]} */
     const items = [...new Map((page.objects ?? page.hits).map((/** @type {any} */ item) => [item.key, item])).values()];

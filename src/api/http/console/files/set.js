@@ -3,8 +3,9 @@
 import { hasCode } from "./api.js";
 import { toSegment } from "./bytes.js";
 import { ask } from "./dialog.js";
+import { asString } from "./document.js";
 import { button, h, keyedRows, notice } from "./dom.js";
-import { bytesEditor, operationEditor } from "./editors.js";
+import { bytesEditor } from "./editors.js";
 import { PAGE_SIZE, countButton, jsonButton, pager } from "./part.js";
 import { changing, showBytes, spell } from "./show.js";
 import { showAllButton } from "./whole.js";
@@ -14,13 +15,22 @@ import { showAllButton } from "./whole.js";
 /** @typedef {{member: Bytes, context: string}} Member */
 
 /**
+ * @param {Part} part a set in a document, or a whole key
+ * @param {"add" | "remove"} verb
+ * @param {Bytes} member
+ */
+function changeOf(part, verb, member) {
+  return part.fields.length ? { [`$${verb}`]: [asString(member)] } : { [verb]: [member] };
+}
+
+/**
  * @param {Part} part
  * @param {string} name of the part
  */
 export function addMemberButton(part, name) {
   function add() {
-    const { node, read } = operationEditor("set");
-    const submit = () => part.update(read()).then(() => notice("Added."));
+    const { node, read } = bytesEditor("Member");
+    const submit = () => part.update(changeOf(part, "add", read())).then(() => notice("Added."));
     ask({ title: `Add a member to ${name}`, content: [node], verb: "Add", submit });
   }
   return button("Add member", add, { "aria-label": `Add member to ${name}` });
@@ -35,7 +45,7 @@ export function addMemberButton(part, name) {
 function memberRow(part, current, removable) {
   function remove() {
     const { member, context } = current;
-    const submit = () => part.update({ remove: [member] }, context);
+    const submit = () => part.remove(changeOf(part, "remove", member), context, `members/${toSegment(member)}`);
     ask({ title: "Remove this member?", content: [h("p", {}, showBytes(member))], verb: "Remove", loss: true, submit });
   }
   const label = `Remove ${spell(current.member)}`;

@@ -2,6 +2,7 @@
 
 import { get, pathOf } from "./api.js";
 import { fill, h, keyedRows } from "./dom.js";
+import { grantedBuckets } from "./granted.js";
 import { loader } from "./live.js";
 import { linkTo, parseRoute } from "./route.js";
 import { showBytes } from "./show.js";
@@ -32,14 +33,14 @@ function bucketRow(names) {
 function nameList(above, signal, makeRow) {
   const level = above.length ? "buckets" : "types";
   const list = h("ul");
-  const empty = h("p", { class: "hint", hidden: true }, `No ${level}`);
+  const empty = h("p", { class: "hint", hidden: true }, "No buckets");
   const more = h("a", { href: linkTo({ names: above }), hidden: true }, `All ${level}…`);
   const showRows = keyedRows(list, (/** @type {Bytes} */ name) => JSON.stringify(name), makeRow);
   const { problem, refresh } = loader(signal, async () => {
     const page = await get(`${pathOf(above)}/${level}`, [["limit", NAMES_MAX]], signal);
     showRows(page.buckets ?? page.types.map((/** @type {{name: Bytes}} */ type) => type.name));
     more.hidden = page.next === null;
-    empty.hidden = list.hasChildNodes() || page.next !== null;
+    empty.hidden = level === "types" || list.hasChildNodes() || page.next !== null;
   });
   return { node: h("div", {}, list, empty, more, problem), refresh };
 }
@@ -66,7 +67,7 @@ function typeRow(type, signal) {
  */
 export function followBuckets(node, signal) {
   const types = nameList([], signal, (type) => typeRow(type, signal));
-  fill(node, h("h2", {}, "Buckets"), types.node);
+  fill(node, h("h2", {}, "Buckets"), grantedBuckets(signal), types.node);
   let shownBucket = "";
   function show() {
     const names = parseRoute(location.hash)?.names;

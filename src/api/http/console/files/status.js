@@ -8,6 +8,7 @@ import { sleep, whileVisible } from "./live.js";
  * @property {string} version
  * @property {string} node
  * @property {string | null} user
+ * @property {{type: string, bucket: string}[]} granted_buckets
  * @property {boolean} ready
  * @property {{name: string, problem: string | null}[]} checks
  * @property {{name: string, text: string, problem: string | null}[]} notices

@@ -1,28 +1,34 @@
-// Shows a page of maps as a table with one column per field.
+// Shows a page of maps or JSON objects as a table with one column per field.
 
-import { splitField } from "./bytes.js";
+import { nameOf, typeOf } from "./document.js";
 import { button, fill, h, keyedRows } from "./dom.js";
 import { showExpiry } from "./expiry.js";
-import { keyTable, preview, previewField } from "./previews.js";
+import { isJsonType, jsonFault, parseExactly } from "./json.js";
+import { showValue } from "./leaf.js";
+import { keyTable, preview } from "./previews.js";
 import { linkTo } from "./route.js";
 import { changing, showBytes } from "./show.js";
 
 /** @import { Bytes } from "./bytes.js" */
 /** @import { Listed } from "./previews.js" */
 /** @import { Route } from "./route.js" */
-/** @typedef {{fields: string[], hasOthers: boolean, hasExpiry: boolean}} Columns */
+/** @typedef {{fields: [string, string][], hasOthers: boolean, hasExpiry: boolean}} Columns each field has a key and a type */
 
 const COLUMNS_MAX = 20;
 const KEY_FIELD = "_yz_rk";
-/** Single-valued fields whose names can be written in the `sort` parameter. */
-const SORTABLE = /^(?!base64:)[^\s,({]*_(counter|register|flag)$/;
+/** The names that can be written in the `sort` parameter, and the types that have an order. */
+const SORTABLE_NAME = /^[^\s,({$]+$/;
+const SORTABLE_TYPES = ["string", "number", "boolean", "time"];
 
 /**
  * @param {Listed} listed
- * @returns {Record<string, unknown> | undefined} nothing if the map is too large, deleted or unreadable
+ * @returns {Record<string, unknown> | undefined} nothing if the value is no JSON object, or was not read
  */
-function mapOf({ type, value }) {
-  return type === "map" ? value : undefined;
+function fieldsOf({ type, value, siblings = [] }) {
+  if (type === "map") return value;
+  const text = siblings.length === 1 && isJsonType(siblings[0].content_type) && siblings[0].value;
+  // In a document, a key that starts with $ would name a type.
+  return typeof text === "string" && /^\s*\{/.test(text) && !text.includes("$") && !jsonFault(text) ? parseExactly(text) : undefined;
 }
 
 /**
@@ -32,11 +38,16 @@ function mapOf({ type, value }) {
  * @returns {Columns}
  */
 function columnsOf(objects, sortField) {
-  const counts = new Map(SORTABLE.test(sortField) ? [[sortField, objects.length]] : []);
-  for (const field of objects.flatMap((listed) => Object.keys(mapOf(listed) ?? {}))) counts.set(field, (counts.get(field) ?? 0) + 1);
-  const common = [...counts].sort((a, b) => b[1] - a[1]).slice(0, COLUMNS_MAX);
+  const isColumn = SORTABLE_NAME.test(sortField) && sortField !== KEY_FIELD;
+  const columns = new Map(isColumn ? [[sortField, { count: objects.length, type: "null" }]] : []);
+  for (const [key, value] of objects.flatMap((listed) => Object.entries(fieldsOf(listed) ?? {}))) {
+    const { count = 0, type = "null" } = columns.get(key) ?? {};
+    columns.set(key, { count: count + 1, type: type === "null" ? typeOf(value) : type });
+  }
+  const common = [...columns].sort((a, b) => b[1].count - a[1].count).slice(0, COLUMNS_MAX);
   const hasExpiry = objects.some((listed) => listed.expires_at);
-  return { fields: common.map(([field]) => field).sort(), hasOthers: counts.size > COLUMNS_MAX, hasExpiry };
+  common.sort(([a], [b]) => (a < b ? -1 : 1));
+  return { fields: common.map(([key, { type }]) => [key, type]), hasOthers: columns.size > COLUMNS_MAX, hasExpiry };
 }
 
 /**
@@ -44,13 +55,14 @@ function columnsOf(objects, sortField) {
  * @param {Columns} columns
  */
 function cells(listed, { fields, hasOthers }) {
-  const map = mapOf(listed);
+  const map = fieldsOf(listed);
   if (!map) return [h("td", { colspan: fields.length + Number(hasOthers) }, preview(listed))];
-  /** @type {(kind: string, value: unknown) => HTMLElement} */
-  const cell = (kind, value) => h("td", { "data-kind": kind }, value !== undefined && h("div", { class: "preview" }, previewField(kind, value)));
-  const row = fields.map((field) => cell(splitField(field).kind, map[field]));
-  const others = Object.entries(map).filter(([field]) => !fields.includes(field));
-  return hasOthers ? [...row, cell("map", others.length ? Object.fromEntries(others) : undefined)] : row;
+  const values = new Map(Object.entries(map));
+  /** @param {unknown} value */
+  const cell = (value) => h("td", { "data-kind": typeOf(value) }, value !== undefined && h("div", { class: "preview" }, showValue(value)));
+  const row = fields.map(([key]) => cell(values.get(key)));
+  for (const [key] of fields) values.delete(key);
+  return hasOthers ? [...row, cell(values.size ? Object.fromEntries(values) : undefined)] : row;
 }
 
 /**
@@ -82,22 +94,20 @@ function sortOf({ sort }) {
 }
 
 /**
- * A header shows the field's name with its type suffix, as queries require it.
  * @param {Route} route
- * @param {string} field
+ * @param {[string, string]} column
  * @param {boolean} canSort
  */
-function header(route, field, canSort) {
-  const { name, kind } = splitField(field);
-  const label = field === KEY_FIELD ? "Key" : h("span", {}, showBytes(name), h("span", { class: "kind" }, `_${kind}`));
+function header(route, [field, type], canSort) {
+  const label = field === KEY_FIELD ? "Key" : showBytes(nameOf(field));
   const order = sortOf(route).field === field && sortOf(route).order;
   const link = linkTo({ ...route, after: undefined, sort: `${field} ${order === "ascending" ? "desc" : "asc"}` });
-  const isButton = canSort && (field === KEY_FIELD || SORTABLE.test(field));
-  return h("th", { scope: "col", "aria-sort": order, "data-kind": kind }, isButton ? button(label, () => (location.hash = link)) : label);
+  const isButton = canSort && (order || (SORTABLE_NAME.test(field) && SORTABLE_TYPES.includes(type)));
+  return h("th", { scope: "col", "aria-sort": order, "data-kind": type }, isButton ? button(label, () => (location.hash = link)) : label);
 }
 
 /**
- * Shows maps in columns, and other objects with a preview of each value.
+ * Shows maps in columns, and also JSON objects if an index can sort them. Other objects get a preview.
  * @param {Route} route of a bucket
  */
 export function bucketTable(route) {
@@ -107,7 +117,7 @@ export function bucketTable(route) {
   const showRows = keyedRows(body, (/** @type {[Listed, Columns]} */ [{ key }]) => JSON.stringify(key), ([{ key }]) => mapRow(route.names, key));
   /** @param {Columns & {canSort: boolean}} columns */
   const headers = ({ fields, hasOthers, hasExpiry, canSort }) => [
-    header(route, KEY_FIELD, canSort),
+    header(route, [KEY_FIELD, "string"], canSort),
     hasExpiry && h("th", { scope: "col" }, "Expires"),
     ...fields.map((field) => header(route, field, canSort)),
     hasOthers && h("th", { scope: "col" }, "Other fields"),
@@ -118,7 +128,7 @@ export function bucketTable(route) {
    * @param {boolean} canSort whether the bucket has a search index
    */
   function show(objects, canSort) {
-    const table = objects.some(({ type }) => type === "map") ? maps : others.node;
+    const table = objects.some((listed) => listed.type === "map" || (canSort && fieldsOf(listed))) ? maps : others.node;
     if (!table.parentNode) fill(node, table);
     if (table !== maps) return others.show(objects);
     const columns = columnsOf(objects, sortOf(route).field);

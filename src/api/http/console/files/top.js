@@ -3,6 +3,7 @@
 import { get, hasCode } from "./api.js";
 import { fill, h, messageOf } from "./dom.js";
 import { sleep, whileVisible } from "./live.js";
+import { linkTo } from "./route.js";
 import { changing, duration, short, showSummary, size } from "./show.js";
 
 /**
@@ -25,9 +26,23 @@ const PAUSE_MS = 2000;
 const PATIENCE_MS = 15000;
 
 /** @param {Busy} busy */
-const bucketOf = ({ bucket, atomix }) => (atomix ? `Atomix map ${bucket}` : bucket);
+const bucketOf = ({ bucket, atomix }) => (atomix ? `Atomix map ${bucket}` : linked(bucket));
 
-/** @type {{title: string, columns: string[], rows: (top: Top) => string[][] | undefined}[]} */
+/** @typedef {string | {text: string, href: string}} Cell */
+
+/**
+ * A link to a bucket or key, unless the server has shortened the names or escaped some of their bytes.
+ * @param {string} bucket with its type
+ * @param {string} [key]
+ * @returns {Cell}
+ */
+function linked(bucket, key) {
+  const text = key ?? bucket;
+  const names = [...bucket.split(/\/(.*)/s, 2), ...(key === undefined ? [] : [key])];
+  return names.some((name) => /\\x[0-9a-f]{2}|\.\.\. \(\d+ bytes\)$/.test(name)) ? text : { text, href: linkTo({ names }) };
+}
+
+/** @type {{title: string, columns: string[], rows: (top: Top) => Cell[][] | undefined}[]} */
 const LISTS = [
   {
     title: "Busiest buckets",
@@ -37,7 +52,7 @@ const LISTS = [
   {
     title: "Busiest keys",
     columns: ["Requests/s", "Bucket", "Key"],
-    rows: (top) => top.busiest_keys.map((busy) => [short(busy.per_second), bucketOf(busy), busy.key ?? ""]),
+    rows: (top) => top.busiest_keys.map((busy) => [short(busy.per_second), bucketOf(busy), busy.atomix ? (busy.key ?? "") : linked(busy.bucket, busy.key)]),
   },
   {
     title: "Clients",
@@ -58,10 +73,10 @@ const LISTS = [
     columns: ["Estimate", "Bucket"],
     rows: ({ disk }) =>
       disk?.buckets
-        .map(({ bytes, bucket }) => [size(bytes), bucket])
+        .map(({ bytes, bucket }) => [size(bytes), linked(bucket)])
         .concat([
           [size(disk.other_bytes), "Other data"],
-          [size(disk.unflushed_bytes), "Recent writes, not yet flushed"],
+          [size(disk.unflushed_bytes), "Write-ahead log"],
         ]),
   },
   {
@@ -82,15 +97,20 @@ const LISTS = [
   },
 ];
 
+/** @param {Cell} cell */
+function showCell(cell) {
+  return typeof cell === "string" ? cell && showSummary(cell) : h("a", { href: cell.href }, showSummary(cell.text));
+}
+
 /** @param {(typeof LISTS)[number]} list */
 function card({ title, columns, rows }) {
   const content = h("div", { tabindex: 0 });
   const show = changing(
     content,
-    (/** @type {string[][] | null} */ lines) => {
+    (/** @type {Cell[][] | null} */ lines) => {
       if (!lines?.length) return [h("p", { class: "hint" }, lines ? "None" : "Unknown")];
       const head = h("tr", {}, ...columns.map((column) => h("th", { scope: "col" }, column)));
-      const body = lines.map((cells) => h("tr", {}, ...cells.map((cell) => h("td", {}, cell && showSummary(cell)))));
+      const body = lines.map((cells) => h("tr", {}, ...cells.map((cell) => h("td", {}, showCell(cell)))));
       return [h("table", {}, h("thead", {}, head), h("tbody", {}, ...body))];
     },
     false,
