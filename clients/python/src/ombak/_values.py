@@ -36,7 +36,7 @@ class Siblings(Operation):
     """The values of a name that is stored with several types. Assigning to the name replaces them all."""
 
     values: list[Any]
-    _operands = property(lambda self: {"siblings": self.values})  # type: ignore[assignment]
+    _operands = property(lambda self: {"siblings": self.values})
 
 
 def increment(amount: float | Decimal = 1) -> Operation:

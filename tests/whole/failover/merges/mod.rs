@@ -92,6 +92,7 @@ fn as_json(value: &FieldValue) -> Json {
         FieldValue::Counter(number) => json!(number),
         FieldValue::Flag(is_enabled) => json!(is_enabled),
         FieldValue::Register(value) => json!(value.as_deref().map(text)),
+        FieldValue::Typed(value) => json!(text(&value.text)),
         FieldValue::Set(members) => members.iter().map(|member| text(member)).collect(),
         FieldValue::Map(fields) => fields
             .iter()
