@@ -130,7 +130,7 @@ pub enum Element {
     Hll,
     /// One plain value of the object, named by the time of its dot. Only the root has this element.
     Sibling(Time),
-    /// A set's member, or the [tag](super::tag::Tag) of a register.
+    /// A set's member, or the tag of a register.
     Member(Bytes),
 }
 

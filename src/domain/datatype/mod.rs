@@ -75,7 +75,7 @@ pub enum Operation {
     Hll(Vec<Bytes>),
     /// Changes a map.
     Map(MapOperation),
-    /// Changes a map that is read as a document. It must be [lowered](Patch::lower) before it is resolved.
+    /// Changes a map that is read as a document. It must be lowered before it is resolved.
     Document(Patch),
 }
 
