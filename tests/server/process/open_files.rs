@@ -7,7 +7,9 @@ use std::path::Path;
 use ombak::internals::message::Reply;
 
 use crate::requests::put;
-use crate::support::{FEW_FILES, Server, after_shell, http_get, many_sockets, raise_open_files_limit, serve, skip};
+use crate::support::{
+    FEW_FILES, Server, after_shell, http_get, many_sockets, raise_open_files_limit, serve, skip, wait_until,
+};
 
 fn start(data: &Path, files_max: usize) -> Result<Server, String> {
     let mut command = after_shell(&format!("ulimit -n {files_max}"), &serve(data));
@@ -45,7 +47,8 @@ fn privileged_idle_connections_leave_the_store_its_files() {
             assert!(matches!(reply, Reply::Put(_)), "{reply:?}");
         }
         drop((served, idle, control));
-        server.printed(&["status"]);
+        // The listeners report a problem until they have worked off their queues.
+        wait_until("the status is healthy", || server.ombak(&["status"]).status.success());
         server.warnings();
         let warnings = server.logged("open files");
         assert!(matches!(&warnings[..], [only] if only.contains(FEW_FILES)), "{warnings:?}");
