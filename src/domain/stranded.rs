@@ -69,7 +69,10 @@ pub(crate) enum Unmergeable {
     ImportedTwice,
     #[error("the write is too large for this store")]
     TooLarge,
-    #[error("one server has replaced this map, and the other has replaced or removed data in it")]
+    #[error(
+        "one server has replaced this map, or changed a list or a fraction in it, and the other has made such a change \
+        too or removed data"
+    )]
     Replaced,
     #[error("one server has deleted this map and the other has updated it, so it could lose its deadline")]
     DeadlineDeleted,

@@ -598,7 +598,8 @@ fn the_differences_of_two_replacements_do_not_add_up() {
     }
     fork.resolve();
     fork.expect_skip(
-        "twice\tone server has replaced this map, and the other has replaced or removed data in it\n\
+        "twice\tone server has replaced this map, or changed a list or a fraction in it, and the other has made such a \
+         change too or removed data\n\
          Stranded writes: 1 merged, 1 already present, 1 skipped",
     );
     assert_eq!(names.map(|name| value(&fork.winner, name)["n_counter"].take()), [5, 5, 5]);
@@ -659,6 +660,16 @@ fn a_counter_that_both_servers_have_imported_is_not_doubled() {
     fork.resolve();
     fork.expect_skip("has replaced this map");
     assert_eq!(value(&fork.winner, "k")["n_counter"], 100);
+}
+
+#[test]
+fn a_merge_skips_a_list_that_both_servers_have_extended() {
+    let fork = Fork::after(&[], |server| documents::put(&mut Client::of(server), "k", r#"{"list":[1]}"#));
+    documents::update(&mut Client::of(&fork.loser), "k", r#"{"list":{"$append":[2]}}"#);
+    documents::update(&mut Client::of(&fork.winner), "k", r#"{"list":{"$append":[3]}}"#);
+    fork.resolve();
+    fork.expect_skip("changed a list");
+    assert_eq!(documents::read(&mut Client::of(&fork.winner), "k"), r#"{"list":[1,3]}"#);
 }
 
 #[test]

@@ -96,19 +96,27 @@ const KINDS: &[Kind] = &[
         },
     },
     Kind {
-        writes_per_key: 200,
-        write: |place, key, index| {
-            let changes = json!({ "list": { "$append": [index] }, "halves": { "$increment": 0.5 } });
-            let body = json!({ "require": [{ "field": "list", "lacks": index }], "update": changes });
-            sales::write(place, "POST", &format!("{MAPS}/document-{key}?document=true"), &body).map(drop)
+        // A merge skips a list that both primaries have changed.
+        writes_per_key: 1,
+        write: |place, key, _| {
+            for item in [0, 1] {
+                let changes = json!({ "list": { "$append": [item] }, "halves": { "$increment": 0.5 } });
+                let body = json!({ "require": [{ "field": "list", "lacks": item }], "update": changes });
+                sales::write(place, "POST", &format!("{MAPS}/document-{key}?document=true"), &body)?;
+            }
+            Ok(())
         },
         read: |client, key| {
             let fields = fetched(client, "maps", &format!("document-{key}"))?.map_value;
-            let [list, halves] = ["list", "halves"].map(|name| field(&fields, name).register_value().to_vec());
-            let indexes: Vec<_> = serde_json::from_slice(&list).unwrap_or_default();
-            let halves: f64 = serde_json::from_slice(&halves).unwrap_or_default();
-            assert_eq!((halves * 2.0) as usize, indexes.len(), "document {key} has {indexes:?}");
-            Ok(indexes)
+            match ["list", "halves"]
+                .map(|name| field(&fields, name).register_value().to_vec())
+                .each_ref()
+                .map(Vec::as_slice)
+            {
+                [b"", b""] | [b"[0]", b"0.5"] => Ok(vec![]),
+                [b"[0,1]", b"1" | b"1.0"] => Ok(vec![0]),
+                _ => panic!("document {key} has a part of an update: {fields:?}"),
+            }
         },
     },
     Kind {
