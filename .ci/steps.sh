@@ -116,6 +116,7 @@ case $1 in
     # The step `cargo-test` plays the first seeds, and tests/long.sh plays many more.
     histories)
         OMBAK_SEEDS=150..5000 cargo_test --lib cassandra_sim::nothing_acknowledged
+        OMBAK_SEEDS=40..400 cargo_test --lib cassandra_sim::promises
         OMBAK_SEEDS=4..120 cargo_test --lib cassandra_sim::datacenters::random_histories
         OMBAK_SEEDS=0..10000 cargo_test --lib archive::simulation::one_promotion_wins
         OMBAK_SEEDS=0..2000 cargo_test --lib group::simulation::nothing_acknowledged ;;
@@ -147,7 +148,7 @@ case $1 in
     # All tests of groups, except the upgrade: tests/long.sh builds the previous release.
     group-faults) cargo_test --test group -- --skip members_of_an_earlier_release ;;
     # One round of some faults. tests/long.sh plays all of them.
-    faults) tests/cassandra/faults.sh planted a_node_is_killed off_by_200_ms ;;
+    faults) tests/cassandra/faults.sh planted a_node_is_killed off_by_200_ms basho:: ;;
     # tests/long.sh makes separate builds for these two.
     first-start) tests/first_start.sh ;;
     fuzz) FUZZ_DEBUG=1 tests/fuzz/run.sh 10 ;;

@@ -138,8 +138,8 @@ impl Database for Recorder {
         self.session.bucket_types()
     }
 
-    fn claim<'a>(&'a self, claimed: &'a Bytes, holder: u128) -> Answer<'a, bool> {
-        self.session.claim(claimed, holder)
+    fn claim<'a>(&'a self, claimed: &'a Bytes, holder: u128, lifetime: Duration, renews: bool) -> Answer<'a, bool> {
+        self.session.claim(claimed, holder, lifetime, renews)
     }
 
     fn give_up<'a>(&'a self, claimed: &'a Bytes, holder: u128) -> Answer<'a, ()> {
@@ -374,8 +374,10 @@ fn bench(server: &Server, workload: &str, more: &[&str]) -> Json {
     let (keys, connections, bytes) = (KEYS.to_string(), CONNECTIONS.to_string(), VALUE_BYTES.to_string());
     let address = server.address.to_string();
     let common = ["bench", workload, "--host", &address, "--keys", &keys, "--connections", &connections];
+    // The bare program always adds the same member, so the server must not read larger sets.
+    let members: &[&str] = if ["set", "map"].contains(&workload) { &["--members", "1"] } else { &[] };
     let Output { stdout, stderr, .. } =
-        server.ombak(&[&common[..], &["--value-bytes", &bytes, "--json"], more].concat());
+        server.ombak(&[&common[..], members, &["--value-bytes", &bytes, "--json"], more].concat());
     serde_json::from_slice(&stdout).unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&stderr)))
 }
 
@@ -403,7 +405,8 @@ fn main() {
     let runtime = Runtime::new().unwrap();
     let recorded = runtime.block_on(record(&keyspace));
     let server = Server::start();
-    bench(&server, "mixed", &["--seconds", WARM_UP_SECONDS]);
+    // In the measured bucket, this would leave larger objects than the bare program has.
+    bench(&server, "mixed", &["--seconds", WARM_UP_SECONDS, "--bucket", "warm-up"]);
     println!("{:<40} {:>10} {:>10} {:>8}", "", "ombak", "bare", "ratio");
     for (workload, _) in WORKLOADS {
         if !wanted.is_empty() && !wanted.iter().any(|name| name == workload) {

@@ -32,9 +32,8 @@ trap stop EXIT
 trap exit INT TERM HUP
 
 echo "Starting the nodes. This can take a minute."
-# With this, a node that is killed loses nothing.
-printf '%s\n' 'commitlog_sync: group' 'commitlog_sync_group_window: 2ms' >"$dir/more.yaml"
-nodes=$(CASSANDRA_YAML=$dir/more.yaml "$scripts/start.sh" 3 "$dir/cassandra" 9>&-)
+# These nodes sync each write to disk before they acknowledge it.
+nodes=$("$scripts/start.sh" 3 "$dir/cassandra" 9>&-)
 
 number=0
 for name in a b c; do

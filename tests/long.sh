@@ -112,16 +112,16 @@ shared() {
         tests/cassandra/with.sh tests/support/cargo_test.sh --release --test whole -- --nocapture promises
 }
 hopping() {
-    OMBAK_TEST_REQUESTS=${OMBAK_TEST_REQUESTS:-100000} CASSANDRA_COMMITLOG_SYNC=periodic tests/cassandra/with.sh \
+    OMBAK_TEST_REQUESTS=${OMBAK_TEST_REQUESTS:-100000} tests/cassandra/with.sh \
         tests/support/cargo_test.sh --release --test cassandra -- --nocapture --test-threads 1 hopping::
 }
 consistent() {
-    OMBAK_TEST_REQUESTS=${OMBAK_TEST_REQUESTS:-10000} CASSANDRA_COMMITLOG_SYNC=periodic tests/cassandra/with.sh \
+    OMBAK_TEST_REQUESTS=${OMBAK_TEST_REQUESTS:-10000} tests/cassandra/with.sh \
         tests/support/cargo_test.sh --release --test cassandra -- consistent::eight_clients
 }
 retries() {
     OMBAK_TEST_REQUESTS=100000 run server sixteen_clients_that_retry
-    OMBAK_TEST_REQUESTS=10000 CASSANDRA_COMMITLOG_SYNC=periodic tests/cassandra/with.sh \
+    OMBAK_TEST_REQUESTS=10000 tests/cassandra/with.sh \
         tests/support/cargo_test.sh --release --test cassandra -- sixteen_clients_that_retry
 }
 cassandra() {
@@ -155,7 +155,7 @@ with_previous_release() {
 }
 faults() {
     local upgrade=servers_of_an_earlier_release_are_upgraded
-    OMBAK_FAULT_ROUNDS=${OMBAK_FAULT_ROUNDS:-5} tests/cassandra/faults.sh --skip "$upgrade"
+    OMBAK_FAULT_ROUNDS=${OMBAK_FAULT_ROUNDS:-5} tests/cassandra/faults.sh --skip "$upgrade" --skip gaps::
     OMBAK_FAULT_ROUNDS=${OMBAK_FAULT_ROUNDS:-5} with_previous_release tests/cassandra/faults.sh "$upgrade"
 }
 datacenters() (

@@ -169,4 +169,4 @@ groups:
         expr: ombak_cassandra_datacenter_conflict == 1
         labels: {severity: critical}
         annotations:
-          summary: "Servers write in two datacenters, but {{ $labels.instance }} is configured for a single one."
+          summary: "Another datacenter has taken over, so {{ $labels.instance }} refuses writes."

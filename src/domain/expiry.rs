@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cell::{Cell, CellKey, Element, FieldKind, FieldName, Path, Payload};
 use super::content::Content;
+use super::context::CausalContext;
 use super::datatype::document::{Change, Leaf};
 use super::datatype::{FieldOperation, Operation, paths};
 use super::deadline::{self, InvalidDeadline};
@@ -333,8 +334,13 @@ fn without_prefix(name: &[u8]) -> &[u8] {
 
 /// The floors that remove all of an object, and nothing that is written later.
 pub(crate) fn floors_over(values: &LiveCells) -> Vec<Floor> {
+    floors_until(values.data_type_clock(), values)
+}
+
+/// The same, with a context that covers at least the data type's updates.
+pub(crate) fn floors_until(updates: CausalContext, values: &LiveCells) -> Vec<Floor> {
     let floors = [
-        Floor { target: FloorTarget::Subtree(Path::root()), context: values.data_type_clock() },
+        Floor { target: FloorTarget::Subtree(Path::root()), context: updates },
         Floor { target: FloorTarget::Siblings, context: values.siblings().map(|(dot, _)| dot).collect() },
     ];
     floors.into_iter().filter(|floor| !floor.context.is_empty()).collect()

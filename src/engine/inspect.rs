@@ -151,7 +151,7 @@ impl Engine {
         if !kind.is_set() && !kind.is_map() {
             return Err(InspectError::NotACollection);
         }
-        let mut pages = self.open_part(name, path, None, receipt).await?;
+        let mut pages = self.open_part(name, path, (None, usize::MAX), receipt).await?;
         let mut count = 0;
         let mut last: Option<CellKey> = None;
         while let Some(page) = pages.next(&mut receipt.memory).await? {
@@ -193,7 +193,7 @@ impl Engine {
             return Err(InspectError::NotASet);
         }
         let from = range.from.map(|member| CellKey { path: path.clone(), element: Element::Member(member) });
-        let mut pages = self.open_part(name, path, from, receipt).await?;
+        let mut pages = self.open_part(name, path, (from, range.count_max.saturating_add(2)), receipt).await?;
         let mut found = Members::default();
         let mut size_bytes = 0;
         while let Some(page) = pages.next(&mut receipt.memory).await? {
@@ -238,7 +238,7 @@ impl Engine {
         receipt: &mut Receipt,
     ) -> Result<(Kind, CausalContext), InspectError> {
         let (kind, _) = self.find(name, path, None, receipt).await?;
-        let mut pages = self.open_part(name, path, None, receipt).await?;
+        let mut pages = self.open_part(name, path, (None, usize::MAX), receipt).await?;
         let mut folder = Folder::at(path, kind, sink);
         pages
             .first
@@ -251,20 +251,21 @@ impl Engine {
         Ok((kind, pages.seen()))
     }
 
-    /// Opens the cells at and under a path, without those before `from`.
+    /// Opens the cells at and under a path, without those before `from`. The caller expects to need `keys_max` keys.
     pub(super) async fn open_part(
         &self,
         name: &ObjectName,
         path: &Path,
-        from: Option<CellKey>,
+        (from, keys_max): (Option<CellKey>, usize),
         receipt: &mut Receipt,
     ) -> Result<PartPages, InspectError> {
         let is_from_start = from.is_none();
-        let OpenObject { values, pages } =
+        let OpenObject { values, mut pages } =
             self.inner.open_object(name, (path.clone(), from), self.demand_of_part(name)?, receipt).await?;
         if values.data_type_clock().is_empty() {
             return Err(InspectError::NotFound);
         }
+        pages.expect_few(keys_max);
         if is_from_start && path.fields().is_empty() {
             return Ok(PartPages { first: None, rest: pages });
         }

@@ -263,6 +263,13 @@ impl Engine {
         self.inner.store.fence().check_fresh()
     }
 
+    /// Whether a request has failed without any effect, for a reason that another server of the cluster may not have.
+    pub(crate) fn is_local_failure(&self, error: &EngineError) -> bool {
+        let is_down =
+            matches!(error, EngineError::Store(StoreError::Unavailable { had: 0, .. } | StoreError::NotGranted));
+        self.is_shared() && (is_down || matches!(error, EngineError::WrongClock))
+    }
+
     /// Takes in the changes of bucket types and properties that other servers have acknowledged.
     pub(crate) async fn catch_up(&self) {
         self.inner.buckets.catch_up().await;

@@ -166,6 +166,7 @@ impl Engine {
         let mut seen = pages.seen();
         if seen.listed().is_some_and(|listed| !listed.is_complete()) {
             // A context can list only the cells that were read.
+            pages.expect_few(1);
             pages.next().await.map_err(EngineError::from)?;
             seen = pages.seen();
         }
@@ -210,8 +211,36 @@ impl Engine {
         &self,
         name: &ObjectName,
         path: Path,
+        from: (Option<FieldName>, bool),
+        limits: (usize, usize),
+        receipt: &mut Receipt,
+    ) -> Result<(Fields, PartContext), InspectError> {
+        // A field has at most three keys, unless it is a set or a map. A busy map with those needs a longer read.
+        match self
+            .read_fields(
+                name,
+                path.clone(),
+                from.clone(),
+                limits,
+                limits.0.saturating_mul(3).saturating_add(2),
+                receipt,
+            )
+            .await
+        {
+            Err(InspectError::Engine(EngineError::Store(StoreError::Changing))) => {
+                Box::pin(self.read_fields(name, path, from, limits, usize::MAX, receipt)).await
+            }
+            fields => fields,
+        }
+    }
+
+    async fn read_fields(
+        &self,
+        name: &ObjectName,
+        path: Path,
         (from, by_name): (Option<FieldName>, bool),
         (count_max, size_bytes_max): (usize, usize),
+        keys_max: usize,
         receipt: &mut Receipt,
     ) -> Result<(Fields, PartContext), InspectError> {
         let (kind, _) = self.find(name, &path, None, receipt).await?;
@@ -221,7 +250,7 @@ impl Engine {
         let depth = path.fields().len();
         let start = from.clone().map(|from| CellKey { path: path.child(from), element: Element::Presence });
         let from = from.unwrap_or_else(first_field);
-        let mut pages = self.open_part(name, &path, start, receipt).await?;
+        let mut pages = self.open_part(name, &path, (start, keys_max), receipt).await?;
         let mut builder = ValueBuilder::new(DataType::Map);
         let mut folder = Folder::at(&path, kind, &mut builder);
         let too_large = |Full| EngineError::ValueTooLarge;

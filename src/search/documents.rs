@@ -36,9 +36,11 @@ pub(super) async fn read(
 ) -> Result<Option<Extracted>, EngineError> {
     match task::caught("the extraction of a document", extract(feed, schema, name, size)).await {
         Ok(Err(EngineError::Store(StoreError::NoMemory))) if size == Size::Small => Ok(None),
-        Ok(Err(error @ (EngineError::Update(_) | EngineError::Store(StoreError::Damaged { .. })))) => {
-            Ok(Some(Err(error.to_string())))
-        }
+        Ok(Err(EngineError::Store(StoreError::Changing))) if size != Size::Large => Ok(None),
+        // A changing object has a later entry in the feed.
+        Ok(Err(
+            error @ (EngineError::Update(_) | EngineError::Store(StoreError::Damaged { .. } | StoreError::Changing)),
+        )) => Ok(Some(Err(error.to_string()))),
         Ok(read) => read,
         Err(panicked) => Ok(Some(Err(panicked.to_string()))),
     }

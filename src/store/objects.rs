@@ -273,6 +273,10 @@ pub trait CellPages: Send {
         Ahead { bytes: 0 }
     }
 
+    /// Says that the caller needs the cells of at most this many keys. If it reads more, a shared store may fail with
+    /// [`StoreError::Changing`] where it would otherwise succeed. Call this before the first page.
+    fn expect_few(&mut self, _keys: usize) {}
+
     /// Continues at `field`. The last page must have ended inside an earlier field of the same map. By default this does
     /// nothing, so the caller must ignore any cells before `field`.
     fn skip_to(&mut self, _field: &Path) -> Result<(), StoreError> {

@@ -24,10 +24,13 @@ pub(crate) trait SharedStore: Sync {
     /// The store refuses an update whose names and values alone have more bytes.
     fn update_bytes_max(&self) -> usize;
 
+    /// The greatest difference between the clocks of two servers.
+    fn clock_skew_max(&self) -> Duration;
+
     /// Whether conditional writes exclude those of other servers.
     fn has_global_conditions(&self) -> bool;
 
-    /// Whether servers write in another datacenter although only one may.
+    /// Whether only the servers of another datacenter may write.
     fn has_datacenter_conflict(&self) -> bool;
 
     fn shared_records(&self) -> &dyn SharedRecords;
@@ -138,12 +141,6 @@ pub(crate) trait OtherDatacenters: Sync {
         name: &'a ObjectName,
         demand: Demand,
     ) -> StoreFuture<'a, Option<Box<dyn Replication + 'a>>>;
-
-    /// Whether an earlier write with an unknown outcome must be resolved before the next write to this object.
-    fn is_in_doubt(&self, name: &ObjectName) -> bool;
-
-    /// Resolves that write, if there is one.
-    fn resolve_doubt<'a>(&'a self, name: &'a ObjectName, timeout: Duration) -> StoreFuture<'a, ()>;
 
     /// Copies a whole object to all replicas, if a demand includes those of other datacenters.
     fn replicate<'a>(&'a self, name: &'a ObjectName, demand: Demand) -> StoreFuture<'a, ()>;

@@ -1,6 +1,7 @@
 //! Connections to the test cluster, which the environment names.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use ombak::internals::store::cassandra::schema::Schema;
 use ombak::internals::store::cassandra::session::{ClusterOptions, Datacenters};
@@ -23,6 +24,8 @@ pub fn cluster_options(keyspace: &str) -> ClusterOptions {
         tls: None,
         server_name: "a test".to_owned(),
         settings: CassandraOptions::new(0).settings(),
+        needs_sync: false,
+        silence_max: Duration::from_secs(2),
     }
 }
 

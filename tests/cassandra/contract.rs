@@ -162,8 +162,8 @@ impl Database for Tenant {
         })
     }
 
-    fn claim<'a>(&'a self, claimed: &'a Bytes, holder: u128) -> Answer<'a, bool> {
-        Box::pin(async move { self.session.claim(&self.name(claimed), holder).await })
+    fn claim<'a>(&'a self, claimed: &'a Bytes, holder: u128, lifetime: Duration, renews: bool) -> Answer<'a, bool> {
+        Box::pin(async move { self.session.claim(&self.name(claimed), holder, lifetime, renews).await })
     }
 
     fn give_up<'a>(&'a self, claimed: &'a Bytes, holder: u128) -> Answer<'a, ()> {

@@ -1,5 +1,5 @@
 //! Two servers over one cluster, and clients that hop between them. The test kills each server. Then it stops one for longer
-//! than its lease, while another server takes its identity. No acknowledged write may be lost or counted twice.
+//! than its lease, while another server starts. No acknowledged write may be lost or counted twice.
 //!
 //! `OMBAK_TEST_SECONDS` sets the length of each of the four parts. The default is 2 seconds.
 
@@ -60,18 +60,16 @@ impl Cluster {
         drop(self.replace(at, start(self.lease)));
     }
 
-    /// Stops a server until another has its identity, and then continues it. From then on, it must write under another
-    /// identity.
+    /// Stops a server until its lease has ended and another has started, and then continues it.
     fn stop(&mut self, at: usize) -> Server {
         let before = actor_of(&self.servers[at]);
         self.servers[at].signal("STOP");
         sleep(self.lease + CLOCK_SKEW * 2);
-        // The identities of killed servers are free too, so one new server may not get the right one.
-        let started: Vec<Server> = (0..=SERVERS).map(|_| start(self.lease)).collect();
-        let heir = started.into_iter().find(|server| actor_of(server) == before);
-        let stopped = self.replace(at, heir.expect("a server that takes the identity"));
+        let next = start(self.lease);
+        assert_ne!(actor_of(&next), before, "the stopped server may have unfinished writes");
+        let stopped = self.replace(at, next);
         stopped.signal("CONT");
-        assert_ne!(actor_of(&stopped), before, "two servers have one identity");
+        assert_eq!(actor_of(&stopped), before);
         stopped
     }
 }

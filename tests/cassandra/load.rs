@@ -13,6 +13,7 @@ use ombak::internals::message::{Reply, Request};
 
 use crate::history::{Act, Call, Kind, Mark, Outcome, Place};
 use crate::marks::{Objects, Shape, found};
+use crate::requests::ask_for_errors;
 use crate::support::{PATIENCE, frame, text, wait_until};
 
 /// After these errors a write may have been made. All others say that it was not: see `cassandra.md#errors`.
@@ -195,18 +196,7 @@ impl Client<'_> {
         let began = self.load.now();
         let answer = self.exchange(server, &endpoint, request);
         let ended = self.load.now();
-        let (outcome, reply) = match answer {
-            Ok(Reply::Error(error)) => {
-                let error = text(&error.errmsg);
-                let is_unknown = UNKNOWN.iter().any(|unknown| error.starts_with(unknown));
-                (if is_unknown { Outcome::Unknown(error) } else { Outcome::Refused(error) }, None)
-            }
-            Ok(reply) => (Outcome::Done, Some(reply)),
-            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                (Outcome::Refused("no server".to_owned()), None)
-            }
-            Err(_) => (Outcome::Unknown("no connection".to_owned()), None),
-        };
+        let (outcome, reply) = judge(answer);
         let call = Call { act: act(reply.as_ref()), outcome, server, began, ended };
         self.load.calls.lock().unwrap().push(call);
         self.load.endpoints.lock().unwrap()[server].waiting -= 1;
@@ -224,17 +214,48 @@ impl Client<'_> {
     }
 
     fn exchange(&mut self, server: usize, endpoint: &Endpoint, request: &Request) -> io::Result<Reply> {
-        let mut stream = match self.connections.remove(&(server, endpoint.generation)) {
-            Some(stream) => stream,
-            None => TcpStream::connect(endpoint.address.unwrap())?,
-        };
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.write_all(&frame(request.code().number(), &request.encode()))?;
-        let mut header = [0; 5];
-        stream.read_exact(&mut header)?;
-        let mut payload = vec![0; u32::from_be_bytes(header[..4].try_into().unwrap()) as usize - 1];
-        stream.read_exact(&mut payload)?;
-        self.connections.insert((server, endpoint.generation), stream);
-        Ok(Reply::decode(header[4], payload.into()).unwrap())
+        let mut stream = self.connections.remove(&(server, endpoint.generation));
+        let reply = exchange(&mut stream, endpoint.address.unwrap(), request, &[]);
+        self.connections.extend(stream.map(|stream| ((server, endpoint.generation), stream)));
+        reply
+    }
+}
+
+/// Sends a request with further encoded fields. It connects if necessary, and keeps the connection unless that fails.
+pub fn exchange(kept: &mut Option<TcpStream>, to: SocketAddr, request: &Request, fields: &[u8]) -> io::Result<Reply> {
+    let mut stream = match kept.take() {
+        Some(stream) => stream,
+        None => {
+            let mut stream = TcpStream::connect(to)?;
+            round_trip(&mut stream, &ask_for_errors(), &[])?;
+            stream
+        }
+    };
+    let reply = round_trip(&mut stream, request, fields)?;
+    *kept = Some(stream);
+    Ok(reply)
+}
+
+fn round_trip(stream: &mut TcpStream, request: &Request, fields: &[u8]) -> io::Result<Reply> {
+    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.write_all(&frame(request.code().number(), &[&request.encode(), fields].concat()))?;
+    let mut header = [0; 5];
+    stream.read_exact(&mut header)?;
+    let mut payload = vec![0; u32::from_be_bytes(header[..4].try_into().unwrap()) as usize - 1];
+    stream.read_exact(&mut payload)?;
+    Ok(Reply::decode(header[4], payload.into()).unwrap())
+}
+
+/// The outcome of a request, and its reply unless that is an error.
+pub fn judge(answer: io::Result<Reply>) -> (Outcome, Option<Reply>) {
+    match answer {
+        Ok(Reply::Error(error)) => {
+            let error = text(&error.errmsg);
+            let is_unknown = UNKNOWN.iter().any(|unknown| error.starts_with(unknown));
+            (if is_unknown { Outcome::Unknown(error) } else { Outcome::Refused(error) }, None)
+        }
+        Ok(reply) => (Outcome::Done, Some(reply)),
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => (Outcome::Refused("no server".into()), None),
+        Err(_) => (Outcome::Unknown("no connection".to_owned()), None),
     }
 }

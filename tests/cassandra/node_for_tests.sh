@@ -21,8 +21,9 @@ start_cassandra() {
     export CASSANDRA_CERTIFICATES=$CASSANDRA_DIR/certificates
     make_cassandra_certificates "$CASSANDRA_CERTIFICATES" "${CASSANDRA_NET:-127.0.0}.1" || return 1
     : >"$CASSANDRA_DIR/more.yaml"
-    if [ "${CASSANDRA_COMMITLOG_SYNC:-group}" = group ]; then
-        printf '%s\n' 'commitlog_sync: group' 'commitlog_sync_group_window: 1ms' >"$CASSANDRA_DIR/more.yaml"
+    if [ "${CASSANDRA_COMMITLOG_SYNC:-group}" = periodic ]; then
+        printf '%s\n' 'commitlog_sync: periodic' 'commitlog_sync_period: 10000ms' >"$CASSANDRA_DIR/more.yaml"
+        export OMBAK_DURABILITY=relaxed:10000
     fi
     cat >>"$CASSANDRA_DIR/more.yaml" <<YAML
 # A single node has no replica to wait for, so only a busy machine could exceed these timeouts.

@@ -20,8 +20,8 @@ use ombak::internals::message::{Reply, Request};
 
 use crate::dumps::done;
 use crate::large::{change, members};
-use crate::requests::{fetch, get, put, set, update};
-use crate::support::{Server, cluster_env, ombak, text, wait_until};
+use crate::requests::{ask_for_errors, fetch, get, put, set, update};
+use crate::support::{Connection, Server, cluster_env, ombak, text, wait_until};
 
 /// The nodes, and a keyspace of one test.
 struct Nodes {
@@ -61,7 +61,7 @@ impl Nodes {
 
     /// Waits until all nodes answer, and know of each other.
     fn await_all(&self, server: &Server) {
-        let mut connection = server.connect();
+        let mut connection = connect(server);
         wait_until("all nodes accept writes", || {
             (0..30).all(|key| !matches!(connection.ask(&put_to_all(key)), Reply::Error(_)))
         });
@@ -83,6 +83,12 @@ impl Drop for Nodes {
     }
 }
 
+fn connect(server: &Server) -> Connection {
+    let mut connection = server.connect();
+    done(&mut connection, &ask_for_errors());
+    connection
+}
+
 fn put_to_all(key: u32) -> Request {
     let Request::Put(mut request) = put("default", "all", &key.to_string(), "v") else { unreachable!() };
     request.pw = Some(3);
@@ -101,7 +107,7 @@ fn servers_and_commands_start_just_after_a_node_has_died() {
     nodes.control("kill", 3, &[]);
     let second = nodes.server();
     assert_eq!(nodes.command("slots").matches("held by").count(), 2);
-    let mut connection = second.connect();
+    let mut connection = connect(&second);
     done(&mut connection, &put("two", "b", "k", "v"));
     done(&mut connection, &get("two", "b", "k"));
     assert!(nodes.command("check").starts_with("1 objects\n"));
@@ -141,7 +147,7 @@ fn no_refused_write_is_made_when_all_nodes_say_nothing() {
     let nodes = Nodes::of("silent_nodes");
     let mut server = nodes.server();
     let add = |key: usize, member| update("sets", &key.to_string(), set(&[member], &[]));
-    let connections: Vec<_> = (0..SETS).map(|_| server.connect()).collect();
+    let connections: Vec<_> = (0..SETS).map(|_| connect(&server)).collect();
     (0..SETS).for_each(|key| drop(done(&mut server.connect(), &add(key, "early"))));
     let all = |verb| (1..=3).for_each(|node| drop(nodes.control(verb, node, &[])));
     // A pause of some seconds closes no connection.

@@ -11,8 +11,9 @@ use tempfile::TempDir;
 
 use crate::cluster::cluster_options;
 use crate::contract::CLUSTER;
+use crate::dumps::done;
 use crate::examples::{blocks, expect_output};
-use crate::requests::put;
+use crate::requests::{get, put};
 use crate::support::{Server, cluster_env, hex, ombak, serve, text, wait_until};
 
 const DOCUMENT: &str = "docs/operating/cassandra.md";
@@ -253,8 +254,8 @@ fn servers_must_agree_on_datacenters_and_keyspaces() {
     assert!(apply.output().unwrap().status.success());
     // Keys that the configuration omits keep their stored values.
     assert!(apply.env_remove(each.0).env_remove(more.0).output().unwrap().status.success());
-    Server::start_with(&keyspace.env(&[each, more])).create_type("one", r#"{"n_val":1}"#);
-    assert!(keyspace.refused(&[]).contains("cassandra_datacenters"));
+    keyspace.start().create_type("one", r#"{"n_val":1}"#);
+    assert!(keyspace.refused(&[("OMBAK_CASSANDRA_DATACENTERS", "single")]).contains("cassandra_datacenters"));
 }
 
 /// Whether the server claims an object for a conditional put: it waits for one that somebody else has claimed.
@@ -297,20 +298,8 @@ fn a_new_keyspace_has_conditions_for_the_cluster_and_an_old_one_keeps_its_behavi
 }
 
 #[test]
-fn only_a_server_that_runs_alone_may_change_the_defaults_of_buckets() {
+fn an_omitted_key_adopts_the_stored_setting_and_only_the_schema_command_changes_it() {
     let keyspace = Keyspace::new("defaults");
-    assert!(keyspace.schema(&["--apply"]).status.success());
-    let mut first = keyspace.start();
-    let keys = [("OMBAK_EXPIRE_AFTER_MS_DEFAULT", "1000"), ("OMBAK_BUCKET_DEFAULTS_ALLOW_MULT", "true")];
-    for key in keys.into_iter().chain([("OMBAK_CASSANDRA_QUORUM_FLOOR", "false")]) {
-        let why = keyspace.refused(&[key]);
-        assert!(why.contains(&format!("{} is \"{}\" here", key.0[6..].to_lowercase(), key.1)), "{why}");
-    }
-    first.signal("TERM");
-    assert!(first.wait().success());
-    let _second = Server::start_with(&keyspace.env(&keys));
-    assert!(keyspace.refused(&[]).contains("must use the same value"));
-
     let run = |env: &[(&str, &str)], arguments: &[&str]| {
         let data_dir = TempDir::new().unwrap();
         let mut command = ombak();
@@ -318,14 +307,32 @@ fn only_a_server_that_runs_alone_may_change_the_defaults_of_buckets() {
         let output = command.args(arguments).output().unwrap();
         (output.status.success(), text(&output.stderr))
     };
-    // The keys that are not set stay.
     let (apply, export) = (["cassandra", "schema", "--apply"], ["export", "--to", "-"]);
-    assert_eq!(run(&[], &apply), (true, String::new()));
-    assert!(matches!(run(&[], &export), (false, why) if why.contains("must use the same value")));
-    assert!(run(&keys, &export).0);
-    let (_, told) = run(&[("OMBAK_EXPIRE_AFTER_MS_DEFAULT", "2s"), ("OMBAK_CASSANDRA_LEASE_MS", "20s")], &apply);
-    assert!(told.contains(r#"expire_after_ms_default was "1000", and is "2000" now"#), "{told}");
-    assert!(told.contains("cassandra_lease_ms stays 15000"), "{told}");
+    let replication = format!("'{}': 1", cluster_options("").datacenter);
+    let creating = ("OMBAK_CASSANDRA_REPLICATION", &replication[..]);
+    let keys = [("OMBAK_EXPIRE_AFTER_MS_DEFAULT", "100d"), ("OMBAK_BUCKET_DEFAULTS_ALLOW_MULT", "true")];
+    assert!(run(&[creating, keys[0], keys[1], ("OMBAK_CASSANDRA_LEASE_MS", "20s")], &apply).0);
+    // The first server omits the keys, and a second one runs alone after it.
+    for value in ["one", "two"] {
+        let mut server = keyspace.start();
+        done(&mut server.connect(), &put("default", "b", "k", value));
+        server.signal("TERM");
+        assert!(server.wait().success());
+    }
+    let Reply::Get(found) = done(&mut keyspace.start().connect(), &get("default", "b", "k")) else { panic!() };
+    assert_eq!(found.content.len(), 2);
+    for key in [("OMBAK_BUCKET_DEFAULTS_ALLOW_MULT", "false"), ("OMBAK_CASSANDRA_QUORUM_FLOOR", "false")] {
+        let why = keyspace.refused(&[key]);
+        assert!(why.contains(&format!("{} is \"{}\" here", key.0[6..].to_lowercase(), key.1)), "{why}");
+    }
+
+    assert_eq!(run(&[creating], &apply), (true, String::new()));
+    assert!(run(&[], &export).0 && run(&keys, &export).0);
+    let (_, told) =
+        run(&[creating, ("OMBAK_EXPIRE_AFTER_MS_DEFAULT", "2s"), ("OMBAK_CASSANDRA_LEASE_MS", "15s")], &apply);
+    assert!(told.contains(r#"expire_after_ms_default was "8640000000", and is "2000" now"#), "{told}");
+    assert!(told.contains("cassandra_lease_ms stays 20000"), "{told}");
+    assert!(matches!(run(&keys, &export), (false, why) if why.contains("must use the same value")));
 }
 
 #[test]

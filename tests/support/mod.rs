@@ -434,7 +434,9 @@ fn on_cluster(command: &mut Command, data_dir: &Path) {
 
 /// The configuration of the test cluster. It is empty when the tests run without one.
 pub fn cluster_env() -> Vec<(String, String)> {
-    let is_about_it = |(name, _): &(String, String)| name == "OMBAK_STORE" || name.starts_with("OMBAK_CASSANDRA_");
+    let is_about_it = |(name, _): &(String, String)| {
+        ["OMBAK_STORE", "OMBAK_DURABILITY"].contains(&&name[..]) || name.starts_with("OMBAK_CASSANDRA_")
+    };
     std::env::vars().filter(is_about_it).collect()
 }
 

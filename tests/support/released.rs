@@ -81,6 +81,10 @@ impl<'a> Target<'a> {
         assert_ne!(steps, "");
         for (number, line) in (1..).zip(steps.lines()) {
             let step: Json = serde_json::from_str(line).unwrap();
+            // Up to 0.6.0, a server refused the write that found an interrupted one. The next step repeats that write.
+            if step["status"] == 503 && line.contains("/buckets/interrupted/") {
+                continue;
+            }
             let describe =
                 |difference| format!("{release}/{name}, line {number}: {difference:.2000}\nthe step: {line:.2000}");
             let attempt = || self.step(&step).map_err(describe);

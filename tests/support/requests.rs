@@ -132,3 +132,16 @@ pub fn idempotency_key(key: &str) -> Vec<u8> {
     prost::encoding::string::encode(1000, &key.to_owned(), &mut field);
     field
 }
+
+/// After this request, a server that cannot serve sends errors instead of closing the connection.
+pub fn ask_for_errors() -> Request {
+    Request::SetClientId(RpbSetClientIdReq { client_id: Some("ombak-stale-reads".into()) })
+}
+
+/// The encoded condition that a counter has at least this value.
+pub fn counter_at_least(least: i64) -> Vec<u8> {
+    let (mut at_least, mut require) = (Vec::new(), Vec::new());
+    prost::encoding::sint64::encode(5, &least, &mut at_least);
+    prost::encoding::bytes::encode(1002, &at_least, &mut require);
+    require
+}

@@ -14,12 +14,21 @@ pub(crate) enum CassandraCommand {
     /// List the actor slots and their leases, or retire a slot
     ///
     /// Each server leases a numbered slot. The slot provides the actor ID that identifies the server's writes. A new
-    /// slot is created only when all existing slots are taken.
+    /// slot is created when all existing slots are taken. The slot of a crashed server stays unused for ten days.
     Slots(SlotsArgs),
     /// Find and repair objects and index entries left incomplete by failed writes
     ///
     /// This reads every object. Servers can keep running during the check.
     Check(CheckArgs),
+    /// Make this datacenter the one that may write, if cassandra_datacenters is "single"
+    ///
+    /// First stop the servers of the other datacenter, and repair the keyspace.
+    TakeOver {
+        /// Proceed although the other datacenter is unreachable. Writes that have not arrived from there can be lost.
+        /// Make sure that its servers have stopped
+        #[arg(long)]
+        accept_loss: bool,
+    },
 }
 
 /// The arguments of `ombak cassandra slots`.

@@ -266,7 +266,6 @@ fn check_without_embedded(config: &Config) -> Result<(), (&'static str, String)>
     }
     let defaults = Config::default();
     for (key, is_default) in [
-        ("durability", config.durability == defaults.durability),
         ("store_memory_bytes_max", config.store_memory_bytes_max == defaults.store_memory_bytes_max),
         ("cache_size_bytes", config.cache_size_bytes == defaults.cache_size_bytes),
         ("map_partitions", config.map_partitions == defaults.map_partitions),

@@ -64,8 +64,7 @@ config_keys! {
         "Maximum allowed clock difference between any two servers. A server rejects writes if its clock is too far \
          from the cluster's clocks. Must be the same on all servers.";
     cassandra_lease_ms: u64 = 15_000,
-        "Duration of the lease that a server must hold in order to write. If a server crashes, its CRDT actor ID \
-         becomes available to other servers after this time. Must be the same on all servers.";
+        "Duration of the lease that a server must hold in order to write. Must be the same on all servers.";
     cassandra_servers_max: u32 = 256,
         "Maximum number of Ombak servers that can write concurrently.";
     #[serde(deserialize_with = "deserialize_addresses")]
@@ -312,7 +311,7 @@ config_keys! {
     drain_timeout_ms: u64 = 10_000,
         "How long to wait for requests in progress to finish during shutdown.";
     durability: Durability = Durability::Fsync,
-        "When to acknowledge a write. \"fsync\" waits until the write is on disk. \"relaxed:MS\" acknowledges it immediately, so a power failure can lose the last MS milliseconds of writes.";
+        "When to acknowledge a write. \"fsync\" waits until the write is on disk. \"relaxed:MS\" acknowledges it immediately, so a power failure can lose the last MS milliseconds of writes. With Cassandra, \"fsync\" requires that every node syncs its commit log before it acknowledges, and any relaxed value leaves that to the nodes.";
     store_memory_bytes_max: u64 = 0,
         "Memory limit for the store's memtables, block cache, filters and indexes. 0 means a quarter of the available memory, taking cgroup limits and `ulimit -d` into account.";
     cache_size_bytes: u64 = 0,

@@ -41,6 +41,21 @@ pub(crate) use self::values::{
     WritingDatacenters, keyspace_by_n_val,
 };
 
+/// The keys that a Cassandra keyspace stores for all its servers.
+pub(crate) const SHARED_KEYS: [&str; 11] = [
+    "cassandra_write_deadline_ms",
+    "cassandra_clock_skew_ms_max",
+    "cassandra_lease_ms",
+    "cassandra_conditional",
+    "cassandra_datacenters",
+    "cassandra_keyspaces_by_n_val",
+    "cassandra_quorum_floor",
+    "bucket_defaults_allow_mult",
+    "bucket_defaults_last_write_wins",
+    "expire_after_ms_default",
+    "idempotency_retention_ms",
+];
+
 /// The checked configuration of a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
@@ -113,6 +128,20 @@ impl Settings {
         Ok(Self { config, origins, has_file })
     }
 
+    /// These settings, with a keyspace's values for the keys that no layer has set.
+    pub(crate) fn adopting(&self, stored: &[(&'static str, String)]) -> Result<Self, ConfigError> {
+        let invalid = |key: &str, reason| bad_value(&self.origins, key, reason);
+        let mut values = layers::to_dict(&self.config).map_err(|error| invalid("", error.to_string()))?;
+        for (key, text) in stored.iter().filter(|(key, _)| self.origin(key) == Origin::Default) {
+            if let Some(value) = values.get_mut(*key) {
+                *value =
+                    normalize(key, text.as_str().into(), value, &Sources::default()).map_err(|it| invalid(key, it))?;
+            }
+        }
+        let config = Value::from(values).deserialize().map_err(|error| invalid("", error.to_string()))?;
+        Ok(Self { config, ..self.clone() })
+    }
+
     /// Settings in which only these keys count as set.
     #[cfg(test)]
     pub(crate) fn of_config(config: Config, set_keys: &[&'static str]) -> Self {
@@ -137,13 +166,14 @@ impl Settings {
         for (key, doc) in key_docs() {
             let origin = self.origin(key);
             if let Some(value) = values.get(key).filter(|_| !only_set_keys || origin != Origin::Default) {
+                let key_in_full = key;
                 let (text, key) = match key.strip_prefix(SECTION) {
                     Some(rest) => (&mut section, &rest[1..]),
                     None => (&mut text, key),
                 };
                 // To set this key, even to its default, would overrule the keyspace.
                 let is_left_to_keyspace = self.config.store == StoreKind::Cassandra
-                    && key == "cassandra_conditional"
+                    && SHARED_KEYS.contains(&key_in_full)
                     && origin == Origin::Default;
                 let line = if is_left_to_keyspace { format!("# {key}") } else { format!("{key} = {value}") };
                 // Writing to a string cannot fail.

@@ -13,7 +13,7 @@ use super::output::{Output, interrupted};
 use super::staleness::{warn_if_behind, warn_if_server_is_stale, warn_if_stale};
 use super::{checkpoint, terminal};
 use crate::admin::cli::{CliError, CliOutcome};
-use crate::admin::config::{Config, StoreKind};
+use crate::admin::config::{Config, Settings, StoreKind};
 use crate::admin::control::{ControlError, RemoteBackup};
 use crate::admin::server::cassandra::connect_to_complete;
 use crate::backup::dump::{Backup, BlockWriter, Chunk, Progress, note_backup};
@@ -60,10 +60,11 @@ impl Source {
 }
 
 impl BackupArgs {
-    pub(crate) async fn run(&self, config: &Config) -> Result<CliOutcome, CliError> {
+    pub(crate) async fn run(&self, settings: &Settings) -> Result<CliOutcome, CliError> {
+        let config = &settings.config;
         let mut was_stale = warn_if_stale(config, if self.to.is_some() { "backup" } else { "checkpoint" }).await?;
         let outcome = match (&self.to, &self.checkpoint) {
-            (Some(to), _) => self.dump(to, config, &mut was_stale).await?,
+            (Some(to), _) => self.dump(to, settings, &mut was_stale).await?,
             (None, Some(dir)) => checkpoint::run(dir, config).await?,
             (None, None) => return Err(failed("give --to or --checkpoint")),
         };
@@ -81,7 +82,8 @@ impl BackupArgs {
     }
 
     /// Sets `was_stale` if it prints a warning that the data may be out of date.
-    async fn dump(&self, to: &Path, config: &Config, was_stale: &mut bool) -> Result<CliOutcome, CliError> {
+    async fn dump(&self, to: &Path, settings: &Settings, was_stale: &mut bool) -> Result<CliOutcome, CliError> {
+        let config = &settings.config;
         if to == "-" && io::stdout().is_terminal() {
             let reason = "cannot write a binary dump to a terminal: specify a file or redirect the output".to_owned();
             return Err(CliError::Argument { argument: "--to", reason });
@@ -97,7 +99,7 @@ impl BackupArgs {
                 Ok(CliOutcome { warning, ..self.save(of_store(snapshot), to, config).await? })
             }
             (Err(ControlError::NoServer { .. }), StoreKind::Cassandra) => {
-                let store = connect_to_complete(config).await.map_err(failed)?;
+                let store = connect_to_complete(settings).await.map_err(failed)?;
                 let saving = async { self.save(of_store(store.snapshot().await.map_err(failed)?), to, config).await };
                 let (saved, was_behind) = warn_if_behind(store.mode().datacenters(), saving).await;
                 *was_stale |= was_behind;

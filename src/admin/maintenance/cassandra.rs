@@ -25,7 +25,7 @@ pub(crate) async fn run(command: &CassandraCommand, settings: &Settings) -> Resu
             CliOutcome { warning: (!changes.is_empty()).then(|| changes.join("; ")), ..CliOutcome::done(done) }
         }
         CassandraCommand::Slots(args) if let Some(slot) = args.retire => {
-            match server::retire_slot(config, slot).await? {
+            match server::retire_slot(settings, slot).await? {
                 true => CliOutcome::done(format!("Slot {slot} is retired\n")),
                 false => {
                     return Err(format!(
@@ -53,6 +53,10 @@ pub(crate) async fn run(command: &CassandraCommand, settings: &Settings) -> Resu
             });
             CliOutcome { warning, ..print_slots(&lines.collect::<Vec<_>>(), args.json) }
         }
-        CassandraCommand::Check(args) => print_check(&server::check_cluster(config).await?.counts(), args.json),
+        CassandraCommand::TakeOver { accept_loss } => {
+            server::take_over(config, *accept_loss).await?;
+            CliOutcome::done(format!("Only the datacenter {} may write now\n", config.cassandra_datacenter))
+        }
+        CassandraCommand::Check(args) => print_check(&server::check_cluster(settings).await?.counts(), args.json),
     })
 }

@@ -21,9 +21,7 @@ use crate::admin::control::{ControlError, RemoteImport};
 use crate::admin::server::options::engine_options;
 use crate::admin::server::with_engine;
 use crate::backup::spool::{LISTINGS_MAX, Spool};
-use crate::backup::transfer::riak::{
-    self, Access, Event, KEY_LINE_BYTES_MAX, LISTINGS_DEFAULT, Mode, Plan, Target, Tls, parse_line,
-};
+use crate::backup::transfer::riak::{self, Access, Event, KEY_LINE_BYTES_MAX, Mode, Plan, Target, Tls, parse_line};
 use crate::domain::key::ObjectName;
 use crate::support::text_file::Lines;
 
@@ -76,10 +74,10 @@ pub(crate) struct RiakArgs {
     #[arg(long, value_name = "COUNT", help_heading = "Load")]
     rate: Option<NonZeroU32>,
     /// Number of times to list the keys of each bucket, from 1 to 32. Riak reads only one replica when it lists keys,
-    /// so a listing can be incomplete. The import merges the listings
-    #[arg(long, value_name = "COUNT", default_value_t = LISTINGS_DEFAULT, help_heading = "Load", conflicts_with = "keys_from")]
+    /// so a listing can be incomplete. The import merges the listings [default: 3, or 10 with --verify]
+    #[arg(long, value_name = "COUNT", help_heading = "Load", conflicts_with = "keys_from")]
     #[arg(value_parser = RangedU64ValueParser::<u8>::new().range(1..=LISTINGS_MAX.into()))]
-    listings: u8,
+    listings: Option<u8>,
     /// Number of primary replicas that must respond to each read: a number, one, quorum or all
     #[arg(long, value_name = "QUORUM", default_value = "all", value_parser = parse_quorum, help_heading = "Load")]
     quorum: u32,
@@ -159,7 +157,7 @@ impl RiakArgs {
             mode,
             readers,
             rate: self.rate,
-            listings: Some(self.listings),
+            listings: self.listings,
             is_same_source: self.same_source,
         })
     }

@@ -238,7 +238,7 @@ impl Arguments {
             Command::Keys(args) => wait(list::keys(args, &settings()?))?,
             Command::Index(args) => wait(list::index(args, &settings()?))?,
             Command::Inspect(args) => wait(inspect::run(args, &data_dir()?))?,
-            Command::Backup(args) => wait(args.run(&config()?))?,
+            Command::Backup(args) => wait(args.run(&settings()?))?,
             Command::Restore(args) => wait(args.run(&settings()?))?,
             Command::Archive(command) => wait(command.run(&settings()?))?,
             Command::Promote(args) => wait(cli::promote::run(args, &data_dir()?))?,

@@ -12,21 +12,25 @@ use super::guard::named;
 use super::machine::random;
 use super::options::cassandra_options;
 use crate::admin::config::{
-    ConditionScope, Config, Origin, Settings, StoreKind, WritingDatacenters, keyspace_by_n_val,
+    ConditionScope, Config, ConfigError, Durability, Origin, SHARED_KEYS, Settings, StoreKind, WritingDatacenters,
+    keyspace_by_n_val,
 };
 use crate::store::cassandra::schema::Schema;
-use crate::store::cassandra::session::{CassandraSession, ClusterOptions, Datacenters};
+use crate::store::cassandra::session::{CassandraSession, ClusterOptions, Datacenters, SessionError};
 use crate::store::cassandra::setup::{self, SetupError};
 use crate::store::cassandra::slots::{self, PLACE_FOLLOWS, SlotState};
-use crate::store::cassandra::{Behaviour, CassandraOptions, CassandraStore, Checked, SystemClock};
+use crate::store::cassandra::{Behaviour, CassandraOptions, CassandraStore, Checked, SystemClock, writing_datacenter};
 use crate::store::{RecordStore, records};
 use crate::support::receipt::StoreError;
 use crate::support::text_file;
 use crate::support::tls::{TlsClient, TlsClientFiles};
 
 /// Connects to the cluster. Creates its tables first if the configuration says so. `serves` tells a server from a
-/// command.
-pub(super) async fn open_cassandra(settings: &Settings, serves: bool) -> Result<CassandraStore, ServerError> {
+/// command. Also returns the settings with the keyspace's values for the omitted keys.
+pub(super) async fn open_cassandra(
+    settings: &Settings,
+    serves: bool,
+) -> Result<(CassandraStore, Settings), ServerError> {
     let config = &settings.config;
     // The control socket is there.
     DirBuilder::new()
@@ -37,19 +41,42 @@ pub(super) async fn open_cassandra(settings: &Settings, serves: bool) -> Result<
     if !config.cassandra_replication.is_empty() {
         create_missing(settings).await?;
     }
+    let open = |cluster: ClusterOptions, settings: &Settings| {
+        let needs_sync = serves && settings.config.durability == Durability::Fsync;
+        let behaviour = Behaviour { serves, ..behaviour(settings) };
+        async move { setup::open_behaving(&ClusterOptions { needs_sync, ..cluster }, &behaviour).await }
+    };
+    let ((session, claims), settings) = adopting(settings, open).await?;
+    let config = &settings.config;
     if config.cassandra_datacenters == WritingDatacenters::Local && !config.cassandra_quorum_floor {
         tracing::warn!("cassandra_quorum_floor = false has no effect with cassandra_datacenters = \"local\"");
     }
-    let behaviour = Behaviour { serves, ..behaviour(settings) };
-    let (session, claims) = setup::open_behaving(&cluster(config)?, &behaviour).await.map_err(refused)?;
     let store = open_store(session, CassandraOptions { claims, ..cassandra_options(config, random()?) }).await?;
     // A standby keeps other servers away with the mark of a restore.
-    if serves && !settings.config.standby_of_archive.is_empty() { Ok(store) } else { complete(store).await }
+    let is_standby = serves && !config.standby_of_archive.is_empty();
+    Ok((if is_standby { store } else { complete(store).await? }, settings))
+}
+
+/// Runs `open`. If the keyspace has another value for an omitted key, this runs it again with the keyspace's values.
+async fn adopting<T, F: Future<Output = Result<T, SetupError>>>(
+    settings: &Settings,
+    open: impl Fn(ClusterOptions, &Settings) -> F,
+) -> Result<(T, Settings), ServerError> {
+    match open(cluster(&settings.config)?, settings).await {
+        Err(SetupError::Session(SessionError::Differs { key, stored, .. }))
+            if settings.origin(key) == Origin::Default =>
+        {
+            let unfit = |error: ConfigError| refused(SessionError::Unfit(error.to_string()).into());
+            let settings = settings.adopting(&stored).map_err(unfit)?;
+            Ok((open(cluster(&settings.config)?, &settings).await.map_err(refused)?, settings))
+        }
+        opened => Ok((opened.map_err(refused)?, settings.clone())),
+    }
 }
 
 /// Connects to the cluster, unless it has only a part of a dump.
-pub(crate) async fn connect_to_complete(config: &Config) -> Result<CassandraStore, ServerError> {
-    complete(connect(config).await?).await
+pub(crate) async fn connect_to_complete(settings: &Settings) -> Result<CassandraStore, ServerError> {
+    complete(connect(settings).await?).await
 }
 
 async fn complete(store: CassandraStore) -> Result<CassandraStore, ServerError> {
@@ -68,9 +95,9 @@ async fn complete(store: CassandraStore) -> Result<CassandraStore, ServerError> 
     Err(ServerError::Cluster(StoreError::failed(reason)))
 }
 
-pub(crate) async fn connect(config: &Config) -> Result<CassandraStore, ServerError> {
-    let session = setup::open(&cluster(config)?).await.map_err(refused)?;
-    open_store(session, cassandra_options(config, random()?)).await
+pub(crate) async fn connect(settings: &Settings) -> Result<CassandraStore, ServerError> {
+    let (session, settings) = adopting(settings, |cluster, _| async move { setup::open(&cluster).await }).await?;
+    open_store(session, cassandra_options(&settings.config, random()?)).await
 }
 
 async fn open_store(session: CassandraSession, options: CassandraOptions) -> Result<CassandraStore, ServerError> {
@@ -99,7 +126,7 @@ pub(crate) async fn apply_schema(settings: &Settings) -> Result<(bool, Vec<Strin
     let mut behaviour = behaviour(settings);
     behaviour.keys.retain(|(key, _)| settings.origin(key) != Origin::Default);
     let (cluster, tables) = (cluster(&settings.config)?, Tables::of(settings)?);
-    let mut omitted = vec!["cassandra_datacenters", "cassandra_keyspaces_by_n_val"];
+    let mut omitted = SHARED_KEYS.to_vec();
     omitted.retain(|key| settings.origin(key) == Origin::Default);
     setup::apply(&cluster, &tables.schema(), Some(&behaviour), &omitted).await.map_err(refused)
 }
@@ -120,14 +147,19 @@ pub(crate) async fn list_slots(config: &Config) -> Result<(Vec<SlotState>, Vec<S
 }
 
 /// Retires a slot of this datacenter. Returns `false` if there is no such slot, or a server has just changed it.
-pub(crate) async fn retire_slot(config: &Config, number: u32) -> Result<bool, ServerError> {
-    slots::retire(&cluster(config)?, number).await.map_err(refused)
+pub(crate) async fn retire_slot(settings: &Settings, number: u32) -> Result<bool, ServerError> {
+    Ok(adopting(settings, |cluster, _| async move { slots::retire(&cluster, number).await }).await?.0)
+}
+
+/// Makes this datacenter the only one that may write.
+pub(crate) async fn take_over(config: &Config, accepts_loss: bool) -> Result<(), ServerError> {
+    writing_datacenter::take_over(&cluster(config)?, accepts_loss).await.map_err(|error| refused(error.into()))
 }
 
 /// Compares all objects with their names and index entries, and repairs the differences.
-pub(crate) async fn check_cluster(config: &Config) -> Result<Checked, ServerError> {
+pub(crate) async fn check_cluster(settings: &Settings) -> Result<Checked, ServerError> {
     // A standby or a restore may repeat a write, whose index entries the check would have deleted for good.
-    let store = connect_to_complete(config).await?;
+    let store = connect_to_complete(settings).await?;
     let checked = store.check().await;
     store.leave().await.map_err(ServerError::Cluster)?;
     checked.map_err(ServerError::Cluster)
@@ -204,6 +236,8 @@ pub(super) fn cluster(config: &Config) -> Result<ClusterOptions, ServerError> {
         tls: tls.transpose()?,
         server_name: server_name(config),
         settings: settings(config)?,
+        needs_sync: false,
+        silence_max: cassandra_options(config, 0).write_deadline * 2 / 5,
     })
 }
 

@@ -48,7 +48,7 @@ use crate::store::SEARCH_DIR;
 use crate::store::maps::MapStore;
 use crate::support::telemetry::registry;
 
-pub(crate) use self::cassandra::{check_cluster, retire_slot};
+pub(crate) use self::cassandra::{check_cluster, retire_slot, take_over};
 pub use self::error::ServerError;
 pub(crate) use self::offline::with_engine;
 pub(crate) use self::preflight::check_config;
@@ -106,6 +106,8 @@ async fn serve_for(mut host: Host, settings: &Settings, idleness: Arc<Idleness>)
         // Restoring an empty store may take long.
         () = host.stop(), if !archives.is_empty() => return Ok(()),
     };
+    let settings = store.adopted.as_ref().unwrap_or(settings);
+    let config = &settings.config;
     let archiving = Running::start(archives, settings, &store).await?;
     // The ready-made types come with the declared ones.
     let options = EngineOptions { create_default_types: false, ..engine_options(config) };

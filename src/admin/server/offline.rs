@@ -16,8 +16,8 @@ pub(crate) async fn with_engine<T>(
     settings: &Settings,
     work: impl AsyncFnOnce(&Engine) -> T,
 ) -> Result<T, ServerError> {
-    let config = &settings.config;
     let store = OpenStore::open(settings, Arc::new(Idleness::new(0)), false).await?;
+    let config = &store.adopted.as_ref().unwrap_or(settings).config;
     let opened = store.shipped().map(|(store, backlog)| (store.position(), backlog));
     // The server decides about these, and may have another configuration.
     let mut options =

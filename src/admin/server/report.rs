@@ -118,8 +118,7 @@ fn top(engine: Engine) -> Top {
 
 fn datacenter_notices(engine: &Engine) -> Vec<Notice> {
     if engine.has_datacenter_conflict() == Some(true) {
-        let problem = "servers are also writing in another datacenter, so writes can be lost: find them with \
-                       `ombak cassandra slots`, and stop the servers of one datacenter";
+        let problem = "another datacenter has taken over, so this server refuses writes: stop it";
         let (name, text) = ("datacenter mode".to_owned(), "single".to_owned());
         return vec![Notice { name, text, problem: Some(problem.to_owned()) }];
     }

@@ -180,7 +180,7 @@ impl Restore<'_> {
                     .to_owned(),
             );
         }
-        let store = Arc::new(connect(config).await.map_err(text)?);
+        let store = Arc::new(connect(settings).await.map_err(text)?);
         let filled = async {
             let mut mark = Mark::set(store.clone(), &dump, plan.map(|(plan, _)| plan)).await?;
             // Whoever has deleted anything here has had a slot.

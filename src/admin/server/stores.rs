@@ -28,6 +28,8 @@ pub(super) struct OpenStore {
     pub(super) following: Option<Following>,
     /// It is closed while clients may not write.
     pub(super) fence: Arc<Fence>,
+    /// The settings, if a shared store may have filled in omitted keys.
+    pub(super) adopted: Option<Settings>,
     _clock_watcher: Option<AbortOnDropHandle<()>>,
 }
 
@@ -46,11 +48,16 @@ impl OpenStore {
         // Writes pay for a fence only if it can ever be closed.
         let can_close = !serves || backlog.is_some() || !config.standby_of_archive.is_empty();
         let needed = if can_close { fence.clone() } else { Arc::default() };
+        let mut adopted = None;
         let kind = match config.store {
             StoreKind::Embedded => {
                 Kind::Embedded(Arc::new(open_embedded(config, idleness, backlog.clone())?.behind(needed)))
             }
-            StoreKind::Cassandra => Kind::Cassandra(Arc::new(open_cassandra(settings, serves).await?.behind(needed))),
+            StoreKind::Cassandra => {
+                let (store, settings) = open_cassandra(settings, serves).await?;
+                adopted = Some(settings);
+                Kind::Cassandra(Arc::new(store.behind(needed)))
+            }
         };
         let lineage = match &kind {
             Kind::Embedded(store) => LineageFile::open(
@@ -68,7 +75,8 @@ impl OpenStore {
         };
         clock_file::load(&config.data_dir, last_use, matches!(kind, Kind::Cassandra(_)));
         let _clock_watcher = serves.then(|| clock_file::keep(&config.data_dir));
-        let mut store = Self { kind, backlog, lineage: Arc::new(lineage), following: None, fence, _clock_watcher };
+        let mut store =
+            Self { kind, backlog, lineage: Arc::new(lineage), following: None, fence, adopted, _clock_watcher };
         let objects = store.objects();
         let following = objects.records().await.and_then(|stored| Following::find(&stored.records));
         store.following = following

@@ -1,4 +1,4 @@
-//! The answers of a standby or a former primary.
+//! The answers of a server that cannot serve, such as a standby or a former primary.
 
 use std::io;
 

@@ -9,6 +9,7 @@ mod result;
 mod transaction;
 
 use std::pin::pin;
+use std::time::Duration;
 
 pub(super) use self::change::{Change, Kind, Planned, Resolution, Size, Write};
 use self::permit::ObjectPermit;
@@ -179,12 +180,16 @@ impl<'a> Coordinator<'a> {
         let Write { engine, name, props, demand, .. } = *write;
         self.sync = engine.inner.sync_on_write(props, write.guarantees.sync_on_write, receipt);
         let selections = select(write, change, self.assumes_alive);
-        let mut ending = None;
+        let (mut ending, mut latest) = (None, None);
         let resolve = |seen: LiveCells| {
             if self.assumes_alive && may_have_expired(write, &seen) {
                 return Ok(None);
             }
+            latest = latest_acknowledgement(write, &seen);
             match change.resolve(write, seen)? {
+                Ok(Some(delta)) if latest.is_some_and(|latest| Duration::from_micros(delta.dot.time.0) > latest) => {
+                    Err(EngineError::Timeout)
+                }
                 Ok(delta) => {
                     ending = Some(if delta.is_some() { Ending::Written } else { Ending::Unchanged });
                     Ok(delta)
@@ -212,6 +217,9 @@ impl<'a> Coordinator<'a> {
             }
         }
         written.map_err(|error| write.failure(error))?;
+        if matches!(ending, Some(Ending::Written)) && latest.is_some_and(|latest| engine.inner.clock.wall() > latest) {
+            return Err(StoreError::Unanswered { wanted: 1, had: 0 }.into());
+        }
         let had_nothing_to_do = match &ending {
             Some(Ending::Unmet(unmet)) => matches!(**unmet, Unmet::Missing(_)),
             other => matches!(other, Some(Ending::Unchanged)),
@@ -275,7 +283,7 @@ async fn prepare(
 #[inline]
 fn select(write: &Write<'_>, change: &(impl Change + ?Sized), assumes_alive: bool) -> Vec<Selection> {
     let mut selections = change.selections(write);
-    if assumes_alive || (write.kind.is_update() && write.expiry.has_deadlines()) {
+    if assumes_alive || (write.kind.is_update() && (write.expiry.has_deadlines() || has_grace(write))) {
         select_end(write, &mut selections);
     }
     selections
@@ -346,6 +354,24 @@ fn ends_by_register(expiry: &Expiry) -> bool {
     expiry.ttl.is_none() && expiry.register().is_some()
 }
 
-fn may_have_expired(Write { engine, expiry, .. }: &Write<'_>, seen: &LiveCells) -> bool {
-    engine.inner.has_passed(if ends_by_register(expiry) { expiry.map_deadline(seen.all()) } else { expiry.end(seen) })
+fn end_of(Write { expiry, .. }: &Write<'_>, seen: &LiveCells) -> Option<Duration> {
+    if ends_by_register(expiry) { expiry.map_deadline(seen.all()) } else { expiry.end(seen) }
+}
+
+fn may_have_expired(write: &Write<'_>, seen: &LiveCells) -> bool {
+    write.engine.inner.has_passed(end_of(write, seen))
+}
+
+#[inline]
+fn has_grace(write: &Write<'_>) -> bool {
+    write.expiry.is_on() && write.kind.is_update() && write.engine.is_shared()
+}
+
+/// The time after which another server may remove the object together with this update.
+#[inline]
+fn latest_acknowledgement(write: &Write<'_>, seen: &LiveCells) -> Option<Duration> {
+    let (inner, end) = (&write.engine.inner, has_grace(write).then(|| end_of(write, seen))??);
+    // During a partition, an update renews an object that looks expired.
+    let is_kept = write.engine.datacenters().is_some() && inner.has_passed(Some(end));
+    end.checked_add(inner.update_grace()?).filter(|_| !is_kept)
 }

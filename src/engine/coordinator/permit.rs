@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
-
 use crate::domain::dot::Time;
 use crate::domain::expiry::Expiry;
 use crate::domain::key::ObjectName;
@@ -84,8 +82,7 @@ impl Inner {
         }
         Box::pin(async move {
             let turn = if demand.is_conditional { Some(self.claim_turn(name, patience).await?) } else { None };
-            let permit = ObjectPermit { _lock: self.locks.lock(name, patience).await?, _write: write, _claim: turn };
-            self.resolve_doubts(permit, name, patience).await
+            Ok(ObjectPermit { _lock: self.locks.lock(name, patience).await?, _write: write, _claim: turn })
         })
         .await
     }
@@ -177,26 +174,6 @@ impl Inner {
         turn._prepared = None;
         turn._prepared = Some(datacenters.prepare_claim(name, expiry.register(), demand).await?);
         (permit._lock, permit._claim) = (self.locks.lock(name, demand.timeout).await?, Some(turn));
-        self.resolve_doubts(permit, name, demand.timeout).await
-    }
-
-    /// Releases a permit's lock while it resolves earlier writes with unknown outcomes, which needs every datacenter.
-    async fn resolve_doubts<'a>(
-        &'a self,
-        mut permit: ObjectPermit<'a>,
-        name: &ObjectName,
-        patience: Duration,
-    ) -> Result<ObjectPermit<'a>, EngineError> {
-        let Some(datacenters) = self.store.mode().datacenters() else { return Ok(permit) };
-        let started = Instant::now();
-        while datacenters.is_in_doubt(name) {
-            drop(permit._lock);
-            // One request reads the object for all that wait.
-            let resolving = self.locks.lock(&("doubt", name), patience.saturating_sub(started.elapsed())).await?;
-            datacenters.resolve_doubt(name, patience).await?;
-            drop(resolving);
-            permit._lock = self.locks.lock(name, patience.saturating_sub(started.elapsed())).await?;
-        }
         Ok(permit)
     }
 }

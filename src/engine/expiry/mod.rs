@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::clock::WallClock;
 use super::{Engine, EngineError, Inner};
 use crate::domain::delta::Delta;
-use crate::domain::dot::Time;
+use crate::domain::dot::{Dot, Time};
 use crate::domain::expiry::{self, Expiry};
 use crate::domain::expiry_rules::Rule;
 use crate::domain::key::{BucketName, ObjectName};
@@ -159,6 +159,22 @@ impl Inner {
         consulted: Time,
         demand: Demand,
     ) -> Result<Removal, EngineError> {
+        self.try_to_remove(name, (expiry, margin), (consulted, true), demand).await
+    }
+
+    /// In a shared store, an update that finds its object alive is acknowledged only until this long after the object's
+    /// end. Another server may remove the object after that.
+    pub(super) fn update_grace(&self) -> Option<Duration> {
+        self.store.mode().shared().map(|shared| shared.clock_skew_max())
+    }
+
+    async fn try_to_remove(
+        &self,
+        name: &ObjectName,
+        (expiry, margin): (&Expiry, Duration),
+        (consulted, may_wait): (Time, bool),
+        demand: Demand,
+    ) -> Result<Removal, EngineError> {
         // What is removed depends on what was read, so both must meet.
         let demand = Demand { level: demand.level.at_least_majority(), ..demand };
         // In a local store, reading the age costs less than reading the object.
@@ -172,7 +188,8 @@ impl Inner {
         // A datacenter that has missed a shortened deadline can extend it at any later time, so it must be consulted.
         let complete_until = self.store.mode().datacenters().map(|datacenters| datacenters.complete_until(name));
         let known_until = complete_until.map(|time| if expiry.register().is_some() { Time(0) } else { time });
-        let mut removal = Removal::Gone;
+        let read_at = self.clock.wall();
+        let (mut removal, mut wait) = (Removal::Gone, None);
         let resolve = |seen: LiveCells| {
             let Some(lifetime) = expiry.lifetime(&seen) else { return Ok(None) };
             let is_alive = lifetime.is_alive(self.clock.wall().saturating_sub(margin));
@@ -190,7 +207,20 @@ impl Inner {
                 removal = Removal::Undecided;
                 return Ok(None);
             }
-            let mut delta = Delta { dot: self.clock.draw()?, puts: Vec::new(), floors: expiry::floors_over(&seen) };
+            let mut updates = seen.data_type_clock();
+            if let Some(grace) = self.update_grace().filter(|_| !updates.is_empty()) {
+                // The updates that other servers began in time must be either seen or removed as a whole.
+                if may_wait && read_at <= renewable_until + grace * 2 {
+                    wait = Some(
+                        (renewable_until + grace * 2).saturating_sub(self.clock.wall()) + Duration::from_millis(1),
+                    );
+                    return Ok(None);
+                }
+                let time = Time((renewable_until + grace).min(read_at.saturating_sub(grace)).as_micros() as u64);
+                updates.join(&updates.entries().iter().map(|&(actor, _)| Dot { actor, time }).collect());
+            }
+            let mut delta =
+                Delta { dot: self.clock.draw()?, puts: Vec::new(), floors: expiry::floors_until(updates, &seen) };
             if object::exists(&seen) {
                 delta.mark_as_expiry();
             }
@@ -200,6 +230,8 @@ impl Inner {
         if self.update(name, expiry.selections(), demand, &mut Receipt::default(), resolve).await? {
             self.objects_expired.fetch_add(1, Ordering::Relaxed);
         }
-        Ok(removal)
+        let Some(wait) = wait else { return Ok(removal) };
+        tokio::time::sleep(wait).await;
+        Box::pin(self.try_to_remove(name, (expiry, margin), (consulted, false), demand)).await
     }
 }

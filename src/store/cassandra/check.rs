@@ -13,7 +13,7 @@ use super::milestones;
 use super::reads::is_living;
 use super::requests::{Effort, READ_TIME, SCAN_TIME, Stream, repeated};
 use super::rows;
-use super::writes::Writer;
+use super::writer::Writer;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::selection::Selection;
 use crate::support::join::join_all;

@@ -1,5 +1,5 @@
-//! Claims of objects. If conditional puts must exclude each other on all servers, a server claims the object before the
-//! put. Other writes ignore claims.
+//! Claims of objects. If conditional writes must exclude each other on all servers, a server claims the object before
+//! the write. Other writes ignore claims.
 //!
 //! Lightweight transactions on one row abort each other, especially between datacenters. A request therefore starts none
 //! while it can see that the object is claimed, so that the holder can release the claim.
@@ -21,18 +21,22 @@ use super::database::Database;
 use super::lease::LeaseOptions;
 use crate::domain::key::ObjectName;
 use crate::support::receipt::StoreError;
-use crate::support::telemetry::task;
+use crate::support::telemetry::task::{self, AbortOnDropHandle};
 
-/// The bounds of the time for which a server relies on its claim.
-const RELIED_ON: [Duration; 2] = [Duration::from_secs(3), Duration::from_secs(20)];
-/// The longest deadline of a write under a claim, in any release.
-pub(super) const WRITE_TIME_MAX: Duration = Duration::from_secs(10);
+/// How long a server relies on a claim after it has asked for the claim or for its renewal.
+const RELIED_ON: Duration = Duration::from_secs(2);
+const RENEWAL_PAUSE: Duration = Duration::from_millis(500);
 /// The first pause before a claim is tried again, and the longest.
 const PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(100)];
 /// A server that has claimed an object continuously for this long lets other servers have a turn.
 const TURN: Duration = Duration::from_secs(1);
+/// The same for a server that has had to wait for the claim.
+const CONTESTED_TURN: Duration = Duration::from_millis(250);
 /// The break after a turn. Every waiting server tries again within this time.
 const BREAK: Duration = Duration::from_millis(125);
+/// After a contested turn, a server hesitates before it takes a free claim, so that those who have waited longer come
+/// first. The delay begins at this time, and falls to zero within a [`TURN`].
+const HESITATION: Duration = Duration::from_millis(250);
 const RELEASE_ATTEMPTS: usize = 10;
 
 pub(super) struct Claims {
@@ -40,13 +44,13 @@ pub(super) struct Claims {
     clock: Arc<dyn Clock>,
     /// A number that identifies this process.
     holder: u128,
-    relied_on: Duration,
+    clock_skew_max: Duration,
     /// After this time, the database deletes a claim.
     lifetime: Duration,
     made: AtomicU64,
     /// The granted claims that are being released. Each token is cancelled when its release ends.
     releasing: Mutex<HashMap<Bytes, CancellationToken>>,
-    /// The claims that ended within the last [`BREAK`], oldest first.
+    /// The claims that ended within the last [`TURN`], oldest first.
     released: Mutex<VecDeque<Released>>,
     /// The claims that were granted before their requests locked the objects.
     prepared: Mutex<HashMap<ObjectName, Claim>>,
@@ -64,9 +68,16 @@ impl Drop for Prepared<'_> {
     }
 }
 
+/// An uninterrupted series of this server's claims of one object.
+#[derive(Clone, Copy)]
+struct Turn {
+    began: Duration,
+    is_contested: bool,
+}
+
 struct Released {
     claimed: Bytes,
-    turn_began: Duration,
+    turn: Turn,
     at: Duration,
 }
 
@@ -75,38 +86,22 @@ pub(super) struct Claim {
     claims: Arc<Claims>,
     claimed: Bytes,
     holder: u128,
-    /// The start of the first attempt that may have succeeded.
-    asked: Option<Duration>,
-    /// The start of this server's uninterrupted series of claims. `None` until the claim is granted.
-    turn_began: Option<Duration>,
+    /// The start of the first attempt that may have succeeded, or of the last renewal.
+    asked: Arc<Mutex<Option<Duration>>>,
+    renewals: Option<AbortOnDropHandle<()>>,
+    /// `None` until the claim is granted.
+    turn: Option<Turn>,
     /// How long it lasts after it is dropped.
-    pub(super) lingers: Duration,
+    lingers: Duration,
 }
 
 impl Claims {
     pub(super) fn new(database: Arc<dyn Database>, clock: Arc<dyn Clock>, options: LeaseOptions) -> Arc<Self> {
+        let LeaseOptions { holder, clock_skew_max, .. } = options;
         // The database counts whole seconds, by the clocks of its nodes.
-        let margin = Duration::from_secs(1) + options.clock_skew_max * 4;
-        // A lease is renewed after a fifth of its length. So the claim of a crashed server ends no later than its lease.
-        let relied_on = (options.length * 4 / 5).saturating_sub(margin).clamp(RELIED_ON[0], RELIED_ON[1]);
+        let lifetime = RELIED_ON + Duration::from_secs(1) + clock_skew_max * 4;
         let (made, releasing, released, prepared) = Default::default();
-        let holder = options.holder;
-        Arc::new(Self {
-            database,
-            clock,
-            holder,
-            relied_on,
-            lifetime: relied_on + margin,
-            made,
-            releasing,
-            released,
-            prepared,
-        })
-    }
-
-    /// The longest deadline of a write under a claim. The rest of the claim's time is for the read before it.
-    pub(super) fn write_time_max(&self) -> Duration {
-        self.relied_on / 2
+        Arc::new(Self { database, clock, holder, clock_skew_max, lifetime, made, releasing, released, prepared })
     }
 
     pub(super) fn prepare(&self, name: ObjectName, claim: Claim) -> Prepared<'_> {
@@ -120,14 +115,28 @@ impl Claims {
 
     fn recently_released(&self) -> MutexGuard<'_, VecDeque<Released>> {
         let (mut released, now) = (self.released.lock(), self.clock.passed());
-        while released.front().is_some_and(|oldest| oldest.at + BREAK <= now) {
+        while released.front().is_some_and(|oldest| oldest.at + TURN <= now) {
             released.pop_front();
         }
         released
     }
 
-    fn turn_began(&self, claimed: &Bytes) -> Option<Duration> {
-        self.recently_released().iter().rfind(|last| last.claimed == *claimed).map(|last| last.turn_began)
+    /// The turn that has ended within this time, and how long ago.
+    fn last_turn(&self, claimed: &Bytes, within: Duration) -> Option<(Turn, Duration)> {
+        let (released, now) = (self.recently_released(), self.clock.passed());
+        let mut recent = released.iter().rev().take_while(|last| now < last.at + within);
+        recent.find(|last| last.claimed == *claimed).map(|last| (last.turn, now.saturating_sub(last.at)))
+    }
+
+    /// Whether the object appears to be free, and still does after this server has let others go first.
+    async fn stays_free(&self, claimed: &Bytes) -> bool {
+        let is_free = async || !self.database.appears_claimed(claimed).await.unwrap_or(false);
+        if !is_free().await {
+            return false;
+        }
+        let Some((Turn { is_contested: true, .. }, since)) = self.last_turn(claimed, TURN) else { return true };
+        sleep(HESITATION.mul_f64(1.0 - since.div_duration_f64(TURN))).await;
+        is_free().await
     }
 
     /// Waits until no other request has claimed the object, and claims it.
@@ -140,35 +149,51 @@ impl Claims {
         if let Some(release) = release {
             timeout(patience, release.cancelled()).await.map_err(|_| too_late())?;
         }
-        let mut is_contested = self.turn_began(&claimed).is_some_and(|began| began + TURN <= begun);
-        if is_contested {
+        let is_over =
+            |turn: Turn| turn.began + if turn.is_contested { CONTESTED_TURN } else { TURN } <= self.clock.passed();
+        let mut looks_first = self.last_turn(&claimed, BREAK).is_some_and(|(turn, _)| is_over(turn));
+        if looks_first {
             sleep(BREAK).await;
         }
-        let turn_began = self.turn_began(&claimed);
-        let mut claim =
-            Claim { claims: self.clone(), claimed, holder, asked: None, turn_began: None, lingers: Duration::ZERO };
+        let (turn, mut is_contested) = (self.last_turn(&claimed, BREAK).map(|(turn, _)| turn), false);
+        let (claims, asked) = (self.clone(), Arc::default());
+        let mut claim = Claim { claims, claimed, holder, asked, renewals: None, turn: None, lingers: Duration::ZERO };
         let [mut pause, longest] = PAUSES;
         loop {
-            if !is_contested || !self.database.appears_claimed(&claim.claimed).await.unwrap_or(false) {
+            if !looks_first || self.stays_free(&claim.claimed).await {
                 // An earlier attempt may have succeeded although its answer was lost. This attempt then finds out.
-                let was_uncertain = claim.asked.is_some();
-                let asked = *claim.asked.get_or_insert(self.clock.passed());
-                match self.database.claim_for(&claim.claimed, holder, self.lifetime).await {
+                let was_uncertain = claim.asked.lock().is_some();
+                let asked = *claim.asked.lock().get_or_insert(self.clock.passed());
+                match self.database.claim(&claim.claimed, holder, self.lifetime, false).await {
                     Ok(true) => {
-                        claim.turn_began = turn_began.or(Some(asked));
+                        claim.turn =
+                            turn.filter(|_| !is_contested).or(Some(Turn { began: self.clock.passed(), is_contested }));
+                        // After a long wait, only a renewal shows how long the claim lasts.
+                        if self.clock.passed() > asked + RENEWAL_PAUSE {
+                            self.renew(&claim.claimed, holder, &claim.asked).await;
+                        }
+                        claim.keep();
                         return Ok(claim);
                     }
-                    Ok(false) if was_uncertain => is_contested = true,
-                    Ok(false) => (is_contested, claim.asked) = (true, None),
-                    Err(error) if error.may_pass() => is_contested = false,
+                    Ok(false) if was_uncertain => looks_first = true,
+                    Ok(false) => (looks_first, *claim.asked.lock()) = (true, None),
+                    Err(error) if error.may_pass() => looks_first = false,
                     Err(error) => return Err(error.told(true)),
                 }
             }
+            is_contested |= looks_first;
             if self.clock.passed() + pause > begun + patience {
                 return Err(too_late());
             }
             sleep(pause).await;
             pause = (pause * 2).min(longest);
+        }
+    }
+
+    async fn renew(&self, claimed: &Bytes, holder: u128, asked: &Mutex<Option<Duration>>) {
+        let now = self.clock.passed();
+        if self.database.claim(claimed, holder, self.lifetime, true).await == Ok(true) {
+            *asked.lock() = Some(now);
         }
     }
 
@@ -194,21 +219,42 @@ fn id_of(name: &ObjectName) -> Bytes {
 }
 
 impl Claim {
-    /// Whether the claim is valid for that much longer.
-    pub(super) fn lasts(&self, longer: Duration) -> bool {
-        self.asked.is_some_and(|asked| self.claims.clock.passed() + longer < asked + self.claims.relied_on)
+    pub(super) fn source(&self) -> Arc<Claims> {
+        self.claims.clone()
+    }
+
+    /// Renews the claim for as long as it is held. Its lifetime can thus be short, which limits the wait after a crash.
+    fn keep(&mut self) {
+        let (claims, claimed, holder, asked) = (self.source(), self.claimed.clone(), self.holder, self.asked.clone());
+        self.renewals = Some(AbortOnDropHandle::new(task::spawn("the claim renewal task", async move {
+            loop {
+                sleep(RENEWAL_PAUSE).await;
+                claims.renew(&claimed, holder, &asked).await;
+            }
+        })));
+    }
+
+    /// Fails unless the claim has been held without interruption until now.
+    pub(super) fn check(&self) -> Result<(), StoreError> {
+        let is_held = self.asked.lock().is_some_and(|asked| self.claims.clock.passed() < asked + RELIED_ON);
+        if is_held { Ok(()) } else { Err(StoreError::NotClaimed) }
+    }
+
+    /// Delays the release, so that the next holder's marker is newer than this holder's on any clock.
+    pub(super) fn linger(&mut self) {
+        self.lingers = self.claims.clock_skew_max * 2 + Duration::from_millis(1);
     }
 }
 
 impl Drop for Claim {
     fn drop(&mut self) {
         // Without a runtime, the server is shutting down. The database deletes the claim after a while.
-        if self.asked.is_none() || Handle::try_current().is_err() {
+        if self.asked.lock().is_none() || Handle::try_current().is_err() {
             return;
         }
-        let Self { holder, lingers, turn_began, .. } = *self;
+        let Self { holder, lingers, turn, .. } = *self;
         let (claims, claimed) = (self.claims.clone(), self.claimed.clone());
-        if turn_began.is_some() {
+        if turn.is_some() {
             claims.releasing.lock().entry(claimed.clone()).or_default();
         }
         task::spawn("the claim release task", async move {
@@ -216,8 +262,8 @@ impl Drop for Claim {
                 sleep(lingers).await;
             }
             claims.release(&claimed, holder).await;
-            let Some(turn_began) = turn_began else { return };
-            let released = Released { claimed: claimed.clone(), turn_began, at: claims.clock.passed() };
+            let Some(turn) = turn else { return };
+            let released = Released { claimed: claimed.clone(), turn, at: claims.clock.passed() };
             claims.recently_released().push_back(released);
             if let Some(release) = claims.releasing.lock().remove(&claimed) {
                 release.cancel();

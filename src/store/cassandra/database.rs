@@ -119,8 +119,8 @@ pub struct Bookmark(pub Bytes);
 pub struct Query {
     pub partition: Partition,
     pub rows: Slice,
-    /// If this is not empty, only the rows whose next part is one of these are returned. There are at most a hundred,
-    /// and the slice has no bounds.
+    /// If this is not empty, only the rows whose next part is one of these are returned. The bounds of the slice
+    /// then apply to the part after that one.
     pub among: Vec<Part>,
     /// The greatest number of rows in a page.
     pub page_rows_max: usize,
@@ -197,6 +197,9 @@ pub enum Consistency {
     /// More than half of the replicas in this datacenter.
     Quorum,
     All,
+    /// For reads: all replicas, but the read fails as [unavailable](DatabaseError::Unavailable) as soon as one is known
+    /// to be slow, or if some are in another datacenter.
+    AllIfHealthy,
 }
 
 /// The right to write as an actor. Only one server has it at a time.
@@ -218,6 +221,21 @@ pub struct ClockReading {
     pub ahead_us: i64,
     /// The duration of the request. The error of the reading is at most half of it.
     pub round_trip: Duration,
+}
+
+/// Why a server must not write.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum Objection {
+    #[error(
+        "only the datacenter {writing} may write, since cassandra_datacenters is \"single\". To change that, stop its \
+         servers and run `ombak cassandra take-over` here"
+    )]
+    OtherDatacenter { writing: String },
+    #[error(
+        "the node {node} acknowledges writes before they are on disk: set `commitlog_sync: group` on every node, or \
+         accept the loss of ten seconds of writes with durability = \"relaxed:10000\""
+    )]
+    Unsynced { node: String },
 }
 
 /// A failure of a database, or on the way to it.
@@ -267,6 +285,8 @@ pub enum DatabaseError {
 }
 
 impl DatabaseError {
+    pub(crate) const NO_NODE: Self = Self::Unavailable { wanted: 1, had: 0 };
+
     /// The error of two attempts together. It is [`Unavailable`](Self::Unavailable) only if both are.
     pub(super) fn after(self, earlier: Option<Self>) -> Self {
         let gravity = |error: &Self| match error {
@@ -330,8 +350,13 @@ pub trait Database: Send + Sync + 'static {
         self.topology()
     }
 
-    /// Whether servers write in another datacenter too, although the configuration allows only one.
-    fn has_datacenter_conflict(&self) -> bool {
+    /// A reason why this server must not write at the moment.
+    fn objection(&self) -> Option<Objection> {
+        None
+    }
+
+    /// Whether no node has been able to serve a request for some time. Reads and writes then fail at once.
+    fn is_cut_off(&self) -> bool {
         false
     }
 
@@ -344,13 +369,9 @@ pub trait Database: Send + Sync + 'static {
     /// The bucket types that have a keyspace, and the default type.
     fn bucket_types(&self) -> Answer<'_, Vec<Bytes>>;
 
-    /// Claims an identifier for a holder, for at most half a minute. Returns whether the holder has it now.
-    fn claim<'a>(&'a self, claimed: &'a Bytes, holder: u128) -> Answer<'a, bool>;
-
-    /// Claims an object for at most `lifetime`, which is rounded up to seconds.
-    fn claim_for<'a>(&'a self, claimed: &'a Bytes, holder: u128, _lifetime: Duration) -> Answer<'a, bool> {
-        self.claim(claimed, holder)
-    }
+    /// Claims an identifier for `lifetime`, which is rounded up to seconds. Returns whether the holder has it now. With
+    /// `renews`, this only extends a claim that the holder still has.
+    fn claim<'a>(&'a self, claimed: &'a Bytes, holder: u128, lifetime: Duration, renews: bool) -> Answer<'a, bool>;
 
     /// Whether an identifier appears to be claimed. This runs no transaction, so the answer may be out of date.
     fn appears_claimed<'a>(&'a self, _claimed: &'a Bytes) -> Answer<'a, bool> {

@@ -91,6 +91,11 @@ pub(super) fn of_siblings(name: &ObjectName, shards: u16, siblings: &[StoredSibl
     })
 }
 
+/// The same entries with a later time, which also restores those that were deleted.
+pub(super) fn renewed(name: &ObjectName, shards: u16, siblings: &[StoredSibling], time: Time) -> Vec<Mutation> {
+    mutations(name, shards, living(siblings), |row, whole, _| Change::Put { row, columns: [Some(whole), None], time })
+}
+
 fn living(siblings: &[StoredSibling]) -> Dated {
     let mut entries = Dated::new();
     siblings.iter().for_each(|sibling| add(&mut entries, sibling.content.index_entries(), sibling.dot));

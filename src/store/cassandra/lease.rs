@@ -3,6 +3,9 @@
 //! The cluster has as many slots as there were servers at the same time. Each slot has an actor and a bound. A server
 //! takes a slot, and raises its bound again and again. It never writes or acknowledges anything after the bound. So
 //! when another server takes the slot, all acknowledged writes of the previous one are complete.
+//!
+//! A server that has crashed may have left a write on a single replica or in a hint. A successor could miss that write
+//! and overwrite a part of it, so the actor *rests* until repairs have spread the write.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -63,6 +66,7 @@ pub(super) fn gap_of(database: &dyn Database, slot: &Slot) -> Option<Change> {
 pub(super) struct LeaseOptions {
     pub(super) length: Duration,
     pub(super) clock_skew_max: Duration,
+    pub(super) actor_rest: Duration,
     pub(super) slots_max: u32,
     /// A number that identifies this process.
     pub(super) holder: u128,
@@ -131,7 +135,8 @@ impl Leases {
         if !self.options.precautions.include(Precaution::LeaseToWrite) {
             return self.lease().map(|lease| Lease { bound: Time(u64::MAX), ..lease });
         }
-        self.lasting(self.options.length / LAST_PART).filter(|_| self.has_right_time())
+        self.lasting(self.options.length / LAST_PART)
+            .filter(|_| self.has_right_time() && self.database.objection().is_none())
     }
 
     /// The right to write with new times.
@@ -166,10 +171,9 @@ impl Leases {
         self.lease().map(|lease| lease.actor)
     }
 
-    /// Gives up the actor, because another server writes as it too.
-    pub(super) fn drop_actor(&self, actor: ActorId) {
-        let drops = self.options.precautions.include(Precaution::OneServerAnActor);
-        self.lease().take_if(|lease| lease.actor == actor && drops);
+    /// Stops using an actor without freeing its slot. The next renewal takes another slot.
+    pub(super) fn abandon_actor(&self, actor: ActorId) {
+        self.lease().take_if(|lease| lease.actor == actor);
     }
 
     /// Whether this server's clock agrees with those of the database.
@@ -183,7 +187,7 @@ impl Leases {
         self.clock_check.compare(&*self.database).await
     }
 
-    /// Renews the lease, or takes a new one if it has ended.
+    /// Renews the lease, even if it has expired. If the slot has another holder by now, this takes a new one.
     pub(super) async fn keep(&self, flights: &Flights) -> Result<(), DatabaseError> {
         let has_left = self.has_left.lock().await;
         if *has_left {
@@ -193,7 +197,8 @@ impl Leases {
             // With a wrong clock, the server does not know which leases have ended.
             return Err(DatabaseError::Refused { reason: "the clock is out of sync".to_owned() });
         }
-        if let Some(lease) = self.lasting(Duration::ZERO).filter(|lease| !self.is_far_ahead(lease.bound))
+        let lease = *self.lease();
+        if let Some(lease) = lease.filter(|lease| !self.is_far_ahead(lease.bound))
             && self.renew(lease, flights.sent()).await?
         {
             return Ok(());
@@ -257,55 +262,66 @@ impl Leases {
         Ok(found.as_ref() == Some(slot))
     }
 
-    /// Takes the first free slot, or creates one.
+    /// Takes the first free slot, or creates one. As a last resort, it replaces a resting actor with a new one.
     async fn take(&self, flights: &Flights) -> Result<(), DatabaseError> {
-        for number in 0..self.options.slots_max {
-            let before = self.database.slot(number).await?;
-            let (asked, wall) = (self.clock.passed(), self.clock.wall());
-            let takes = |precaution| self.options.precautions.include(precaution);
-            let ends = |slot: &Slot| {
-                let skew = if takes(Precaution::LeaseIsOver) { self.options.clock_skew_max } else { Duration::ZERO };
-                later(slot.bound, skew)
-            };
-            let is_held = |slot: &Slot| slot.holder.is_some() && wall <= ends(slot);
-            if before.as_ref().is_some_and(|slot| is_held(slot) || self.is_far_ahead(slot.bound)) {
-                continue;
-            }
-            if let Some(gap) = before.as_ref().and_then(|slot| gap_of(&*self.database, slot)) {
-                let mutation = expiry_rows::state_mutation(QueueId::of(&*self.database), vec![gap]);
-                self.database.write(&mutation, Consistency::Quorum, READ_TIME).await?;
-            }
-            let (actor, version, issued) = match &before {
-                Some(slot) => (slot.actor, slot.version, slot.bound),
-                None => (self.new_actor(number), 0, Time(0)),
-            };
-            let after = if takes(Precaution::LeaseGoesOn) { wall.max(issued) } else { wall };
-            let slot = Slot {
-                actor,
-                holder: Some(self.holder()),
-                version: next_version(&*self.database, version),
-                bound: later(after, self.options.length),
-            };
-            if self.put(number, before.map(|slot| slot.version), &slot).await? {
-                let lease = Lease { number, actor, version: slot.version, after, bound: slot.bound, asked };
-                // This must come first. It says that the outcome of all writes of the previous holder is known.
-                flights.send(after);
-                if self.is_far_ahead(flights.sent().max(Time(self.drawn.load(Ordering::Acquire)))) {
-                    flights.rewind(after);
-                    self.drawn.store(0, Ordering::Release);
+        let LeaseOptions { clock_skew_max, actor_rest, slots_max, precautions, .. } = self.options;
+        let skew = if precautions.include(Precaution::LeaseIsOver) { clock_skew_max } else { Duration::ZERO };
+        let rest = if precautions.include(Precaution::ActorsRest) { actor_rest } else { Duration::ZERO };
+        for (rest, keeps_actor) in [(rest, true), (Duration::ZERO, false)] {
+            for number in 0..slots_max {
+                let before = self.database.slot(number).await?;
+                let is_held =
+                    |slot: &Slot| slot.holder.is_some() && self.clock.wall() <= later(slot.bound, skew + rest);
+                if before.as_ref().is_none_or(|slot| !is_held(slot) && !self.is_far_ahead(slot.bound))
+                    && self.take_slot(number, before, keeps_actor, flights).await?
+                {
+                    return Ok(());
                 }
-                *self.lease() = Some(lease);
-                self.previous_bound.store(issued.0, Ordering::Release);
-                return Ok(());
             }
         }
         Err(DatabaseError::Refused {
             reason: format!(
-                "all {} slots are taken, and each running server needs one: stop another server, or raise \
-                 cassandra_servers_max",
-                self.options.slots_max
+                "all {slots_max} slots are taken, and each running server needs one: stop another server, or raise \
+                 cassandra_servers_max"
             ),
         })
+    }
+
+    /// Returns `false` if another server was faster.
+    async fn take_slot(
+        &self,
+        number: u32,
+        before: Option<Slot>,
+        keeps_actor: bool,
+        flights: &Flights,
+    ) -> Result<bool, DatabaseError> {
+        let (asked, wall) = (self.clock.passed(), self.clock.wall());
+        if let Some(gap) = before.as_ref().and_then(|slot| gap_of(&*self.database, slot)) {
+            let mutation = expiry_rows::state_mutation(QueueId::of(&*self.database), vec![gap]);
+            self.database.write(&mutation, Consistency::Quorum, READ_TIME).await?;
+        }
+        let (version, issued) = before.as_ref().map(|slot| (slot.version, slot.bound)).unwrap_or_default();
+        let kept = before.as_ref().filter(|_| keeps_actor).map(|slot| slot.actor);
+        let actor = kept.unwrap_or_else(|| self.new_actor(number, version));
+        let after = if self.options.precautions.include(Precaution::LeaseGoesOn) { wall.max(issued) } else { wall };
+        let slot = Slot {
+            actor,
+            holder: Some(self.holder()),
+            version: next_version(&*self.database, version),
+            bound: later(after, self.options.length),
+        };
+        if !self.put(number, before.map(|slot| slot.version), &slot).await? {
+            return Ok(false);
+        }
+        // This must come first. It says that the outcome of all writes of the previous holder is known.
+        flights.send(after);
+        if self.is_far_ahead(flights.sent().max(Time(self.drawn.load(Ordering::Acquire)))) {
+            flights.rewind(after);
+            self.drawn.store(0, Ordering::Release);
+        }
+        *self.lease() = Some(Lease { number, actor, version: slot.version, after, bound: slot.bound, asked });
+        self.previous_bound.store(issued.0, Ordering::Release);
+        Ok(true)
     }
 
     /// The last time at which another server has had a lease in this datacenter, or zero.
@@ -360,16 +376,16 @@ impl Leases {
     }
 
     /// A new actor. It is made of the number of the process, which is random, and of the slot.
-    fn new_actor(&self, number: u32) -> ActorId {
+    fn new_actor(&self, number: u32, version: u64) -> ActorId {
         let (high, low) = ((self.options.holder >> 64) as u64, self.options.holder as u64);
-        ActorId(high ^ low.rotate_left(32) ^ u64::from(number).rotate_right(16))
+        ActorId(high ^ low.rotate_left(32) ^ u64::from(number).rotate_right(16) ^ version.rotate_right(32))
     }
 
-    /// Frees the slot at once. `issued` is the last time of a request.
-    pub(super) async fn end(&self, issued: Time) -> Result<(), DatabaseError> {
+    /// Frees the slot at once, unless the actor must rest. `issued` is the last time of a request.
+    pub(super) async fn end(&self, issued: Time, must_rest: bool) -> Result<(), DatabaseError> {
         *self.has_left.lock().await = true;
         let lease = self.lease().take();
-        let Some(lease) = lease else { return Ok(()) };
+        let Some(lease) = lease.filter(|_| !must_rest) else { return Ok(()) };
         let issued = issued.max(Time(self.drawn.load(Ordering::Acquire)));
         // With a bound of now, the next holder need not use times in the future. But if the clock was set back, later
         // times may have been used, so the bound stays.

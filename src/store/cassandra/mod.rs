@@ -9,11 +9,14 @@
 //! - `driver`: the driver's options, its choice of nodes, its errors, and lightweight transactions
 //! - `attempts`: what an error of the driver says about a request
 //! - [`schema`], [`setup`], `settings`: the tables, and the checks when a server starts
-//! - `remote_writers`: the check that only one datacenter writes, if the configuration says so
+//! - `objections`, `writing_datacenter`: the states of a cluster in which a server must not write
 //! - `rows`, `sections`, `long_names`: the encoding of cells and names in rows
 //! - `read_context`, `progress`: which context a reader gets
 //! - `write_order`, `lease`: the order of a server's writes, and its right to write as an actor
-//! - `requests`, `reads`, `writes`: requests to the database, and what happens when they fail
+//! - `requests`, `reads`, `writer`, `writes`, `traces`: requests to the database, and what happens when they fail
+//! - `content_pages`, `blocks`, `compound_writes`, `last_writes`: atomic reads of large objects
+//! - `doubts`: writes with an unknown outcome
+//! - `guards`, `intent`, `claims`, `pending`: writes with conditions or an idempotency key
 //! - `levels`, `page_size`: how many replicas a request needs, and how many rows it asks for
 //! - `names`, `cleaner`, `entries`, `records`: keys and buckets, secondary indexes, bucket types
 //! - `change_log`, `change_rows`: change feeds
@@ -29,6 +32,7 @@
 //! - `check`, [`slots`]: commands for operators
 
 pub(crate) mod attempts;
+mod blocks;
 mod change_log;
 mod change_rows;
 mod check;
@@ -37,14 +41,20 @@ mod cleaner;
 mod clock;
 mod clock_check;
 mod complete_writes;
+mod compound_writes;
+mod content_pages;
 mod counters;
 pub(crate) mod database;
 mod datacenters;
+mod doubts;
 mod driver;
 mod entries;
 mod expiry_queue;
 mod expiry_rows;
+mod guards;
 mod idempotency;
+mod intent;
+mod last_writes;
 mod lease;
 mod levels;
 mod listed_removals;
@@ -53,6 +63,7 @@ mod marked_presence;
 mod milestones;
 mod moved_registers;
 mod names;
+mod objections;
 mod page_size;
 mod pending;
 mod precautions;
@@ -63,7 +74,6 @@ mod reads;
 mod record_checks;
 mod records;
 mod recovery;
-mod remote_writers;
 mod replaced_chunks;
 mod requests;
 mod reusable_rows;
@@ -77,30 +87,33 @@ pub(crate) mod setup;
 pub(crate) mod slots;
 mod snapshot;
 pub(crate) mod statements;
+mod traces;
 mod write_copies;
 mod write_order;
+mod writer;
 mod writes;
+pub(crate) mod writing_datacenter;
 
 use std::collections::{HashMap, HashSet};
-use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use self::change_log::SharedLog;
 use self::claims::{Claim, Claims};
 use self::complete_writes::Known;
-use self::database::Database;
+use self::database::{Database, DatabaseError, Objection};
 use self::datacenters::{Datacenters, REQUIRED_READ_TIME};
 use self::entries::postings;
-use self::idempotency::key_table::{KeyTable, Reservation};
+use self::guards::Guards;
+use self::idempotency::key_table::KeyTable;
+use self::idempotency::reservation::Reservation;
 use self::lease::{LeaseOptions, Leases};
 use self::names::{NameOptions, Names};
-use self::pending::Marker;
 use self::progress::Progress;
 use self::read_context::Bounds;
 use self::reads::{Found, Reader};
@@ -109,7 +122,7 @@ use self::recovery::Heartbeat;
 use self::requests::{Effort, READ_TIME, Requests, SCAN_TIME, repeated};
 use self::snapshot::AllObjects;
 use self::write_order::{Flight, Flights};
-use self::writes::{WriteOptions, Writer};
+use self::writer::{WriteOptions, Writer};
 use super::write_budget::WriteBudget;
 use crate::domain::cell::{CellKey, Element, Path};
 use crate::domain::context::CausalContext;
@@ -138,8 +151,6 @@ pub use self::clock::{Clock, SystemClock};
 pub(crate) use self::precautions::{Precaution, Precautions};
 pub(crate) use self::settings::Behaviour;
 
-/// How often a server tries to get a lease when it starts.
-const STARTS_MAX: usize = 3;
 /// The number of objects whose lifetimes are read concurrently.
 const LIFETIMES_TOGETHER: usize = 32;
 
@@ -154,6 +165,8 @@ pub struct CassandraOptions {
     pub clock_skew_max: Duration,
     /// How long a server may write before it must renew its lease.
     pub lease: Duration,
+    /// How long the actor of a crashed server stays unused.
+    pub actor_rest: Duration,
     /// The greatest number of servers that write at the same time.
     pub slots_max: u32,
     /// The number of shards in the table of object locks. Writes of one object run one after another.
@@ -190,6 +203,8 @@ impl CassandraOptions {
             write_deadline: Duration::from_secs(5),
             clock_skew_max: Duration::from_millis(250),
             lease: Duration::from_secs(15),
+            // Operators must repair each node within this time.
+            actor_rest: Duration::from_secs(10 * 24 * 3_600),
             slots_max: 256,
             turns: 1 << 10,
             known_objects_max: 100_000,
@@ -241,23 +256,26 @@ impl CassandraStore {
         clock: Arc<dyn Clock>,
         options: CassandraOptions,
     ) -> Result<Self, StoreError> {
-        let CassandraOptions { write_deadline, clock_skew_max, precautions, .. } = options;
+        let CassandraOptions { write_deadline, clock_skew_max, actor_rest, precautions, .. } = options;
         let lease = LeaseOptions {
             length: options.lease,
             clock_skew_max,
+            actor_rest,
             slots_max: options.slots_max,
             holder: options.holder,
             precautions,
         };
         let (progress, writes_ended) = Progress::new();
-        let bounds = Bounds { write_deadline, clock_skew_max, precautions };
+        let bounds = Bounds { write_deadline, clock_skew_max, actor_rest, precautions };
         let requests =
             Arc::new(Requests::new(database.clone(), clock.clone(), options.requests_max, write_deadline / 5));
         let leases = Leases::new(database.clone(), clock.clone(), lease);
         leases.check_clock().await.map_err(|error| error.told(true))?;
-        leases.check_releases().await.map_err(|error| error.told(true))?;
+        // The transactions of servers that start together abort each other.
+        repeated(options.lease * 2, || leases.check_releases()).await.map_err(|error| error.told(true))?;
         let reader = Arc::new(Reader {
-            progress,
+            progress: Arc::new(progress),
+            large_blocks: Arc::new(Semaphore::new(blocks::LARGE_BLOCKS_MAX)),
             leases,
             datacenters: Box::pin(Datacenters::open(requests.clone(), bounds, options.known_objects_max)).await?,
             flights: Flights::new(options.turns),
@@ -265,13 +283,7 @@ impl CassandraStore {
             bounds,
             requests,
         });
-        for attempt in 1.. {
-            match reader.leases.keep(&reader.flights).await {
-                Ok(()) => break,
-                Err(error) if attempt < STARTS_MAX && error.may_pass() => {}
-                Err(error) => return Err(error.told(true)),
-            }
-        }
+        repeated(options.lease * 2, || reader.leases.keep(&reader.flights)).await.map_err(|error| error.told(true))?;
         if let Some(datacenters) = &reader.datacenters {
             datacenters.start_journal().await?;
             task::spawn("the datacenter monitor", datacenters::monitor::run(Arc::downgrade(&reader)));
@@ -299,7 +311,7 @@ impl CassandraStore {
             },
         ));
         let claims = Claims::new(database.clone(), clock, lease);
-        let keys = KeyTable::new(reader.clone(), options.holder);
+        let keys = KeyTable::new(writer.clone(), claims.clone(), options.holder);
         let identity = database.identity().await.map_err(|error| error.told(true))?;
         let is_closed = Arc::new(AtomicBool::new(false));
         let heartbeat = Heartbeat::new(writer.clone(), options.holder, options.lease, is_closed.clone());
@@ -315,7 +327,7 @@ impl CassandraStore {
 
     /// The last time at which another server has used the keyspace in this datacenter, or zero.
     pub(crate) async fn last_use(&self) -> Result<Time, StoreError> {
-        self.reader.leases.last_use().await.map_err(|error| error.told(true))
+        repeated(self.options.lease * 2, || self.reader.leases.last_use()).await.map_err(|error| error.told(true))
     }
 
     /// The same store behind a fence.
@@ -330,8 +342,11 @@ impl CassandraStore {
     /// When the database does not answer. Then other servers must wait until the lease ends.
     pub async fn leave(&self) -> Result<(), StoreError> {
         self.close();
-        tokio::join!(self.writer.replaced_chunks.flush(), self.heartbeat.end());
-        self.reader.leases.end(self.reader.flights.sent()).await.map_err(|error| error.told(true))
+        let Reader { progress, requests, leases, flights, bounds, .. } = &*self.reader;
+        let have_ended = self.writer.close_doubts(bounds.write_deadline).await;
+        let publishing = progress.publish(requests, leases, bounds.write_deadline / 5);
+        tokio::join!(self.writer.replaced_chunks.flush(), self.heartbeat.end(), publishing);
+        leases.end(flights.sent(), !have_ended).await.map_err(|error| error.told(true))
     }
 
     /// Compares all objects with their names and index entries, and repairs the differences.
@@ -371,11 +386,6 @@ impl CassandraStore {
         time_to_read(demand).min(self.options.write_deadline)
     }
 
-    /// A write under a claim must end before the claim does.
-    fn write_deadline(&self, is_claimed: bool) -> Duration {
-        self.options.write_deadline.min(if is_claimed { self.claims.write_time_max() } else { Duration::MAX })
-    }
-
     fn database(&self) -> &dyn Database {
         &*self.reader.requests.database
     }
@@ -384,24 +394,31 @@ impl CassandraStore {
         if self.is_closed.load(Ordering::Acquire) { Err(StoreError::Closed) } else { Ok(()) }
     }
 
-    async fn begin(&self, name: &ObjectName) -> Flight {
-        self.reader.flights.begin(name, self.options.precautions.include(Precaution::Turns)).await
+    /// Waits for the object's turn, which an earlier write keeps while its outcome is unknown.
+    async fn begin(&self, name: &ObjectName, demand: Demand) -> Result<Flight, StoreError> {
+        if self.database().is_cut_off() {
+            return Err(DatabaseError::NO_NODE.told(true));
+        }
+        let beginning = self.reader.flights.begin(name, self.options.precautions.include(Precaution::Turns));
+        timeout(self.time_to_write(demand), beginning).await.map_err(|_| StoreError::NotClaimed)
     }
 
-    /// Claims the object if the write has a condition that must hold on all servers.
+    /// Claims the object if the write has a condition that must hold on all servers. This also finishes the conditional
+    /// writes that earlier holders of the claim have left.
     async fn claim(&self, name: &ObjectName, demand: Demand) -> Result<Option<Claim>, StoreError> {
         if !demand.is_conditional || !self.options.claims {
             return Ok(None);
         }
-        let claiming = self.claims.claim(name, self.time_to_write(demand));
+        let claiming = Box::pin(async {
+            let mut claim = self.claims.claim(name, self.time_to_write(demand)).await?;
+            let effort = self.reader.everywhere(self.reader.requests.quorum_within(time_to_read(demand)))?;
+            self.writer.settle_markers(name, &mut claim, false, effort).await.map(|()| claim)
+        });
         let claimed = match &self.reader.datacenters {
             Some(datacenters) => datacenters.while_reachable(claiming).await,
             None => claiming.await,
         };
-        claimed.map(Some).map_err(|error| match error {
-            StoreError::Unanswered { .. } => StoreError::NotClaimed,
-            error => error,
-        })
+        claimed.map(Some).map_err(|error| if error.is_certain() { error } else { StoreError::NotClaimed })
     }
 
     /// Does the work of [`Objects::update`]. A write takes the reservation of its idempotency key, if there is one.
@@ -417,13 +434,8 @@ impl CassandraStore {
         let effort = self.effort(name, demand).await?;
         let prepared = if demand.is_conditional { self.claims.take_prepared(name) } else { None };
         let is_local = !demand.is_conditional || prepared.is_some();
+        let flight = self.begin(name, demand).await?;
         let claim = if is_local { prepared } else { self.claim(name, demand).await? };
-        let flight = self.begin(name).await;
-        if self.reader.datacenters.is_some() && is_local && self.writer.doubts.contains(name) {
-            // An abandoned request's write has failed since the caller took the lock. A retry will resolve it.
-            return Err(StoreError::Unanswered { wanted: 1, had: 0 });
-        }
-        self.writer.doubts.settle(name, &self.reader, effort).await?;
         // A conditional write is acknowledged locally, so the next one must read every datacenter to find it.
         let consulted = self.reader.datacenters.as_ref().filter(|_| claim.is_some() && !is_local);
         let reading = consulted.map_or(Ok(effort), |datacenters| datacenters.everywhere(effort, REQUIRED_READ_TIME))?;
@@ -438,65 +450,26 @@ impl CassandraStore {
             selected.retain(|cell| selections.iter().any(|selection| selection.takes(&cell.key)));
         }
         let delta = resolve(LiveCells::new(selected));
-        if let Some(claim) = &claim {
-            if delta.as_ref().is_some_and(Marker::is_needed_for) {
-                let markers = Box::pin(Marker::find(name, &self.reader.requests, reading)).await.map_err(read_error)?;
-                if !markers.is_empty() {
-                    drop(flight);
-                    Box::pin(self.settle_pending(markers, effort)).await?;
-                    // The read may have missed the pending updates.
-                    return Err(StoreError::NotClaimed);
-                }
-            }
-            if !claim.lasts(self.write_deadline(true)) {
-                return Err(StoreError::NotClaimed);
-            }
-        }
+        claim.as_ref().map_or(Ok(()), Claim::check)?;
         match delta {
-            Some(delta) => self.write((flight, claim, key.take()), name, delta, found, (demand, effort)).await,
+            Some(delta) => {
+                self.write((flight, Guards::new(claim, key.take())), name, delta, found, (demand, effort)).await
+            }
             None => Ok(()),
         }
-    }
-
-    /// Resolves earlier conditional updates whose outcome is unknown. The caller holds the object's claim.
-    async fn settle_pending(&self, markers: Vec<Marker>, effort: Effort) -> Result<(), StoreError> {
-        let sending_time = self.options.write_deadline.min(claims::WRITE_TIME_MAX) + self.options.clock_skew_max;
-        for marker in markers {
-            marker.settle(&self.reader.requests, sending_time, effort).await?;
-        }
-        Ok(())
     }
 
     /// Makes a write. It completes even if the client disconnects.
     async fn write(
         &self,
-        turn: (Flight, Option<Claim>, Option<Reservation>),
+        (flight, guards): (Flight, Guards),
         name: &ObjectName,
         delta: Delta,
         found: Found,
         (demand, effort): (Demand, Effort),
     ) -> Result<(), StoreError> {
-        let ((flight, claim, mut key), skew) = (turn, self.options.clock_skew_max);
-        let proof = key.as_mut().map(|key| key.prove(delta.dot.time)).transpose()?;
-        let limits = (effort.consistency, self.write_deadline(claim.is_some()));
-        let (writer, name) = (self.writer.clone(), name.clone());
-        let writing = Box::pin(async move {
-            let is_marked = claim.is_some() && Marker::is_needed_for(&delta);
-            let marker = is_marked.then(|| (Marker::new(&name, delta.dot), writer.reader.clone()));
-            let write = pin!(writer.write(flight, name, delta, proof, found, limits));
-            let written = match marker {
-                Some((marker, reader)) => Box::pin(marker.guard(&reader.requests, limits.1, write)).await,
-                None => write.await,
-            };
-            if let Some(mut claim) = claim.filter(|_| written.as_ref().is_err_and(|error| !error.is_certain())) {
-                // The write may still arrive. The next one must have a later time on any clock, and so win over it.
-                claim.lingers = skew * 2;
-            }
-            if let Some(key) = key {
-                Box::pin(key.end(&written)).await;
-            }
-            written
-        });
+        let limits = (effort.consistency, self.options.write_deadline);
+        let writing = Box::pin(self.writer.clone().write(flight, name.clone(), delta, guards, found, limits));
         if !self.options.precautions.include(Precaution::TurnsAreKept) {
             return writing.await;
         }
@@ -505,6 +478,12 @@ impl CassandraStore {
             Ok(written) => written.unwrap_or_else(|_| Err(StoreError::failed("a write was interrupted"))),
             Err(_) => Err(StoreError::Unanswered { wanted: demand.level.wanted, had: 0 }),
         }
+    }
+}
+
+impl Drop for CassandraStore {
+    fn drop(&mut self) {
+        self.writer.doubts.close();
     }
 }
 
@@ -600,6 +579,12 @@ impl Control for CassandraStore {
             let cause = "the server's clock differs too much from the cluster's clocks";
             return Some(Outage::temporary(cause, "after they are corrected"));
         }
+        if let Some(objection) = self.database().objection() {
+            return Some(Outage::temporary(&objection.to_string(), "after that"));
+        }
+        if self.database().is_cut_off() {
+            return Some(Outage::temporary("no Cassandra node can serve requests", "when the cluster responds"));
+        }
         // A renewal is a write to the cluster, so an expired lease also reveals a cluster that hangs.
         let cause = "the server's lease has expired and cannot be renewed";
         self.reader.leases.left().is_zero().then(|| Outage::temporary(cause, "when the cluster responds"))
@@ -656,12 +641,16 @@ impl SharedStore for CassandraStore {
         writes::MUTATION_BYTES_MAX
     }
 
+    fn clock_skew_max(&self) -> Duration {
+        self.options.clock_skew_max
+    }
+
     fn has_global_conditions(&self) -> bool {
         self.options.claims
     }
 
     fn has_datacenter_conflict(&self) -> bool {
-        self.database().has_datacenter_conflict()
+        matches!(self.database().objection(), Some(Objection::OtherDatacenter { .. }))
     }
 
     fn shared_records(&self) -> &dyn SharedRecords {
@@ -718,8 +707,7 @@ impl Objects for CassandraStore {
             if let Some(register) = register {
                 in_remote_store(self.reader.add_to_values(name, &mut look, register, effort)).await?;
             }
-            let (values, pages) = look.into_pages(self.reader.clone(), name, &path, from, time_to_read(demand));
-            Ok(OpenObject { values, pages })
+            look.open(&self.reader, (name, path, from), time_to_read(demand), false).await
         })
     }
 
@@ -767,8 +755,8 @@ impl Objects for CassandraStore {
         Box::pin(async move {
             self.check_open()?;
             let effort = self.effort(&name, demand).await?;
-            let flight = self.begin(&name).await;
-            self.write((flight, None, None), &name, delta, Found::default(), (demand, effort)).await
+            let flight = self.begin(&name, demand).await?;
+            self.write((flight, Guards::default()), &name, delta, Found::default(), (demand, effort)).await
         })
     }
 

@@ -51,11 +51,21 @@ pub enum Precaution {
     LateUndoing,
     /// The index entries of a failed put stay if another value has them too.
     UndoingSparesLiving,
+    /// A server finishes a write with an unknown outcome before its next write of the object.
+    DoubtsEnd,
+    /// No server takes the actor of a crashed server for a long time.
+    ActorsRest,
+    /// The marker of a conditional write deletes older markers, which may still be on their way.
+    MarkersReplace,
+    /// A guarded write is sent only after a quorum has its intent.
+    IntentsFirst,
+    /// A read of several pages checks that no update came in between.
+    PagesAgree,
 }
 
 impl Precaution {
     /// All rules.
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 29] = [
         Self::Turns,
         Self::TurnsAreKept,
         Self::Deadline,
@@ -80,6 +90,11 @@ impl Precaution {
         Self::OldEntriesLast,
         Self::LateUndoing,
         Self::UndoingSparesLiving,
+        Self::DoubtsEnd,
+        Self::ActorsRest,
+        Self::MarkersReplace,
+        Self::IntentsFirst,
+        Self::PagesAgree,
     ];
 }
 

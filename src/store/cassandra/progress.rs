@@ -1,17 +1,18 @@
 //! Tells readers at other servers which updates of data types are complete, where the rows of the object cannot.
 //!
 //! The head of an update has a *ticket*: a dot that its server draws when the write begins. Soon after a write has ended,
-//! the server publishes in one row up to which ticket its writes are complete, and which are not.
+//! the server publishes in one row up to which ticket its writes have ended, and which have not. A write ends when a
+//! quorum has it, or when it is certain that no replica will get it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-use super::clock::until;
 use super::database::{Change, Mutation, Part, Partition, Row, Slice};
 use super::lease::Leases;
 use super::requests::{Effort, Requests, Stream};
@@ -24,8 +25,6 @@ use crate::support::receipt::StoreError;
 const PUBLISHING_PAUSE: Duration = Duration::from_millis(3);
 /// The greatest number of writes in flight that a publication names. It ends before the next one.
 const NAMED_MAX: usize = 256;
-/// The first pause of a reader that waits for a publication, and the longest.
-const POLL_PAUSES: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(100)];
 
 /// The tickets of this server's writes in flight.
 pub(super) struct Progress {
@@ -33,15 +32,28 @@ pub(super) struct Progress {
     in_flight: Mutex<BTreeSet<Time>>,
     /// Wakes the task that publishes. That ends with this.
     ended: mpsc::Sender<()>,
+    /// The publications of other servers that were read last.
+    read: RwLock<Publications>,
 }
 
-/// A write in flight. It must be dropped when the outcome is known.
-pub(super) struct Ticket<'a> {
-    progress: &'a Progress,
+#[derive(Clone, Debug, Default)]
+pub(super) struct Publications(Arc<HashMap<ActorId, Bytes>>);
+
+impl Publications {
+    pub(super) fn tell_of(&self, ticket: Dot) -> bool {
+        let Some(mut value) = self.0.get(&ticket.actor).map(|value| &value[..]) else { return false };
+        let mut times = std::iter::from_fn(|| value.try_get_u64().ok().map(Time));
+        times.next().is_some_and(|last| ticket.time <= last) && times.all(|in_flight| in_flight != ticket.time)
+    }
+}
+
+/// A write in flight. It must be dropped when the write has ended.
+pub(super) struct Ticket {
+    progress: Arc<Progress>,
     pub(super) dot: Dot,
 }
 
-impl Drop for Ticket<'_> {
+impl Drop for Ticket {
     fn drop(&mut self) {
         self.progress.in_flight.lock().remove(&self.dot.time);
         // A full channel wakes the task as well.
@@ -53,14 +65,14 @@ impl Progress {
     /// The receiver tells when there is something to [publish](Self::publish).
     pub(super) fn new() -> (Self, mpsc::Receiver<()>) {
         let (ended, woken) = mpsc::channel(1);
-        (Self { in_flight: Mutex::default(), ended }, woken)
+        (Self { in_flight: Mutex::default(), ended, read: RwLock::default() }, woken)
     }
 
-    pub(super) fn begin(&self, leases: &Leases) -> Result<Ticket<'_>, StoreError> {
+    pub(super) fn begin(self: &Arc<Self>, leases: &Leases) -> Result<Ticket, StoreError> {
         let mut in_flight = self.in_flight.lock();
         let dot = leases.draw()?;
         in_flight.insert(dot.time);
-        Ok(Ticket { progress: self, dot })
+        Ok(Ticket { progress: self.clone(), dot })
     }
 
     /// The value has the last ticket that it is about, and then those in flight.
@@ -85,45 +97,27 @@ impl Progress {
         sleep(PUBLISHING_PAUSE).await;
     }
 
-    /// Whether the write of one of this server's tickets is complete.
-    pub(super) fn has_ended(&self, ticket: Time) -> bool {
-        !self.in_flight.lock().contains(&ticket)
+    /// What is known about the writes of other servers.
+    pub(super) fn publications(&self) -> Publications {
+        self.read.read().clone()
+    }
+
+    /// Whether the write with this ticket has ended. Unless that is known, this reads its server's publication.
+    pub(super) async fn has_ended(&self, ticket: Dot, requests: &Requests, leases: &Leases, effort: Effort) -> bool {
+        if leases.actor() == Some(ticket.actor) {
+            return !self.in_flight.lock().contains(&ticket.time);
+        }
+        if !self.publications().tell_of(ticket) {
+            let stream = Stream::new(partition(ticket.actor), Slice::of(vec![Part::Number(PROGRESS)]), 2);
+            let row = requests.rows(stream, effort).await.unwrap_or_default().pop();
+            if let Some(Row { columns: [Some(column), _], .. }) = row {
+                Arc::make_mut(&mut self.read.write().0).insert(ticket.actor, column.value);
+            }
+        }
+        self.publications().tell_of(ticket)
     }
 }
 
 fn partition(actor: ActorId) -> Partition {
     rows::own_partition(&actor.0.to_be_bytes())
-}
-
-/// Whether a publication says that the write of a ticket is complete.
-fn tells_of(publication: &Row, ticket: Time) -> bool {
-    let Some(mut value) = publication.columns[0].as_ref().map(|column| &column.value[..]) else { return false };
-    let mut times = std::iter::from_fn(|| value.try_get_u64().ok().map(Time));
-    times.next().is_some_and(|last| ticket <= last) && times.all(|in_flight| in_flight != ticket)
-}
-
-/// Waits until the write of another server's ticket is complete, which it is at the time `at_latest` in any case.
-pub(super) async fn await_complete(
-    requests: &Requests,
-    ticket: Dot,
-    at_latest: Time,
-    effort: Effort,
-) -> Result<(), StoreError> {
-    let effort = Effort { deadline: effort.deadline.min(at_latest), ..effort };
-    let [mut pause, longest] = POLL_PAUSES;
-    loop {
-        let stream = Stream::new(partition(ticket.actor), Slice::of(vec![Part::Number(PROGRESS)]), 2);
-        // If this row cannot be read, the age of the write decides.
-        let publications = requests.rows(stream, effort).await.unwrap_or_default();
-        if publications.iter().any(|publication| tells_of(publication, ticket.time)) {
-            return Ok(());
-        }
-        sleep(pause.min(until(requests.clock.wall(), effort.deadline))).await;
-        pause = (pause * 2).min(longest);
-        match requests.clock.wall() {
-            now if now >= at_latest => return Ok(()),
-            now if now >= effort.deadline => return Err(StoreError::Unanswered { wanted: 1, had: 0 }),
-            _ => {}
-        }
-    }
 }

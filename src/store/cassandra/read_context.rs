@@ -17,8 +17,10 @@ use std::time::Duration;
 
 use super::clock::later;
 use super::precautions::{Precaution, Precautions};
-use super::rows::{Head, ObjectRow};
+use super::progress::Publications;
+use super::rows::{self, Head, ObjectRow};
 use super::sections::{CONTENT, HEADS, SIBLINGS};
+use crate::domain::cell::{Element, FieldKind};
 use crate::domain::context::CausalContext;
 use crate::domain::dot::{ActorId, Dot, Time};
 use crate::support::receipt::StoreError;
@@ -31,6 +33,8 @@ pub(super) struct Bounds {
     pub(super) write_deadline: Duration,
     /// The greatest difference between the clocks of two servers.
     pub(super) clock_skew_max: Duration,
+    /// After this time, repairs have taken every write to all replicas.
+    pub(super) actor_rest: Duration,
     pub(super) precautions: Precautions,
 }
 
@@ -43,6 +47,7 @@ pub(super) struct Beginning {
     pub(super) own: Option<Dot>,
     /// The writes that are known to be complete.
     pub(super) known: CausalContext,
+    pub(super) publications: Publications,
 }
 
 /// The last write of an actor that a read returned.
@@ -54,12 +59,15 @@ struct Last {
     /// read.
     rows: Option<u64>,
     ticket: Option<Dot>,
+    compound: Time,
 }
 
 /// A last write that may not be complete.
 pub(super) struct Incomplete {
     pub(super) dot: Dot,
     pub(super) ticket: Dot,
+    /// How many rows of content it has put.
+    pub(super) rows: u64,
     /// From this time on, its age makes it complete.
     pub(super) at_latest: Time,
 }
@@ -85,8 +93,8 @@ impl Shown {
     pub(super) fn by(rows: &[ObjectRow]) -> Result<Self, StoreError> {
         let mut shown = Self::default();
         for row in rows.iter().filter(|row| row.section == HEADS) {
-            let Head { written, rows, known, ticket } = Head::read(row)?;
-            shown.last.insert(row.actor, Last { time: row.time, written, rows: Some(rows), ticket });
+            let Head { written, rows, known, ticket, compound } = Head::read(row)?;
+            shown.last.insert(row.actor, Last { time: row.time, written, rows: Some(rows), ticket, compound });
             shown.known.insert(row.actor, known);
         }
         for row in rows.iter().filter(|row| row.section == CONTENT) {
@@ -95,7 +103,7 @@ impl Shown {
         for row in rows.iter().filter(|row| row.section == SIBLINGS) {
             let time = row.time;
             if shown.last.get(&row.actor).is_none_or(|last| last.time < time) {
-                shown.last.insert(row.actor, Last { time, written: time, rows: None, ticket: None });
+                shown.last.insert(row.actor, Last { time, written: time, rows: None, ticket: None, compound: time });
             }
         }
         Ok(shown)
@@ -167,12 +175,38 @@ impl Shown {
     /// The writes that a reader can wait for.
     pub(super) fn incomplete(&self, judged: &Judged, bounds: Bounds) -> Vec<Incomplete> {
         let incomplete = self.last.iter().filter(|(actor, _)| !judged.is_complete[actor]);
-        let of = |(&actor, last): (&ActorId, &Last)| {
-            let at_latest =
-                later(last.written, bounds.write_deadline + bounds.clock_skew_max + Duration::from_micros(1));
-            Some(Incomplete { dot: Dot { actor, time: last.time }, ticket: last.ticket?, at_latest })
+        incomplete.filter_map(|(&actor, last)| last.as_incomplete(actor, bounds)).collect()
+    }
+
+    /// The compound writes that a read may have seen only in part, because they were not known to have ended when it
+    /// began. `content` has all rows, if they are from a single page.
+    pub(super) fn unconfirmed(&self, at: &Beginning, content: Option<&[ObjectRow]>, bounds: Bounds) -> Vec<Incomplete> {
+        let compound = self.last.iter().filter(|(_, last)| last.compound >= last.written);
+        let is_confirmed = |write: &Incomplete| {
+            self.counts.get(&write.dot.actor).is_some_and(|count| content.is_some() && *count >= write.rows)
+                || at.own.is_some_and(|own| {
+                    own.actor == write.ticket.actor && self.last[&write.dot.actor].written <= own.time
+                })
+                || at.publications.tell_of(write.ticket)
+                || later(write.at_latest, bounds.actor_rest) < at.start
+                || content.is_some_and(|rows| rows_of(write.dot, rows) >= write.rows)
         };
-        incomplete.filter_map(of).collect()
+        compound.filter_map(|(&actor, last)| last.as_incomplete(actor, bounds)).filter(|it| !is_confirmed(it)).collect()
+    }
+
+    /// Whether a row of content belongs to a write whose head was not read.
+    pub(super) fn lacks_head_of(&self, row: &ObjectRow) -> bool {
+        row.section == CONTENT && (!self.known.contains_key(&row.actor) || self.time_of(row.actor) < Some(row.time))
+    }
+
+    /// Whether `after` shows no compound write that these heads lack. They were read at the time `start` or later.
+    pub(super) fn agrees_with(&self, after: &Self, start: Time, bounds: Bounds) -> bool {
+        let is_known = |(actor, last): (&ActorId, &Last)| {
+            let has_ended = later(last.compound, bounds.write_deadline + bounds.clock_skew_max) < start;
+            self.last.get(actor).is_some_and(|before| last.compound <= before.written)
+                || (last.compound < last.written && has_ended)
+        };
+        after.last.iter().all(is_known) && self.known.keys().all(|actor| after.known.contains_key(actor))
     }
 
     /// The context of a read that is not repeated. It leaves out the last write of an actor if that may not be
@@ -194,6 +228,25 @@ impl Shown {
         };
         self.last.iter().map(seen).collect()
     }
+}
+
+impl Last {
+    fn as_incomplete(&self, actor: ActorId, bounds: Bounds) -> Option<Incomplete> {
+        let at_latest = later(self.written, bounds.write_deadline + bounds.clock_skew_max + Duration::from_micros(1));
+        Some(Incomplete { dot: Dot { actor, time: self.time }, ticket: self.ticket?, rows: self.rows?, at_latest })
+    }
+}
+
+/// Counts the rows of a write. The presence of a register stands for its value too, which an assignment may have replaced.
+pub(super) fn rows_of(write: Dot, rows: &[ObjectRow]) -> u64 {
+    let cells =
+        rows.iter().filter(|row| row.section == CONTENT && row.dot() == write).filter_map(|row| rows::cell(row).ok());
+    let count = cells.map(|cell| match (cell.key.path.fields().last().map(|field| field.kind), cell.key.element) {
+        (Some(FieldKind::Register), Element::Presence) => 2,
+        (_, Element::Register) => 0,
+        _ => 1,
+    });
+    count.sum()
 }
 
 impl Judged {

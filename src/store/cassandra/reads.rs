@@ -1,9 +1,9 @@
-//! Reads objects: small ones as a whole, large ones page by page, and parts of them.
+//! Reads small objects as a whole, and selected cells of any object.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::sync::Semaphore;
 
 use super::complete_writes::Known;
 use super::database::{Consistency, Part, Partition, Replicas, Row, Slice};
@@ -12,9 +12,9 @@ use super::lease::Leases;
 use super::marked_presence;
 use super::page_size::FIRST_ROWS;
 use super::precautions::Precaution;
-use super::progress::{self, Progress};
-use super::read_context::{Beginning, Bounds, Incomplete, Shown};
-use super::requests::{Effort, Merged, READ_TIME, Requests, Stream};
+use super::progress::Progress;
+use super::read_context::{Beginning, Bounds, Shown};
+use super::requests::{Effort, READ_TIME, Requests, Stream};
 use super::rows::{self, ObjectRow, StoredSibling};
 use super::sections::{CONTENT, HEADS, SIBLINGS};
 use super::write_order::Flights;
@@ -23,10 +23,8 @@ use crate::domain::context::CausalContext;
 use crate::domain::dot::{ActorId, Dot};
 use crate::domain::expiry_rules::Rule;
 use crate::domain::key::ObjectName;
-use crate::domain::listed_cells::ListedCells;
 use crate::domain::object_size::content_bytes;
-use crate::domain::selection::{LiveCells, Selection};
-use crate::store::{CellPages, StoreFuture};
+use crate::domain::selection::Selection;
 use crate::support::budget::Allowance;
 use crate::support::join::join_all;
 use crate::support::receipt::StoreError;
@@ -38,7 +36,7 @@ const LOOKS_MAX: usize = 3;
 /// acknowledged before the read, and the context can cover those only after a second copy.
 const COPIES_MAX: usize = 2;
 /// The greatest number of rows in a page of content. With spacers, so many rows have less than 16 MiB.
-const PAGE_ROWS: usize = 1_000;
+pub(super) const PAGE_ROWS: usize = 1_000;
 /// How many cells are looked up by one request.
 const PLACES_TOGETHER: usize = 100;
 /// The number of chunks in a page.
@@ -52,20 +50,22 @@ pub(super) struct Reader {
     pub(super) leases: Leases,
     pub(super) flights: Flights,
     pub(super) known: Known,
-    pub(super) progress: Progress,
+    pub(super) progress: Arc<Progress>,
+    /// Limits the memory of the reads that hold a large block of rows.
+    pub(super) large_blocks: Arc<Semaphore>,
     pub(super) bounds: Bounds,
 }
 
 /// The result of reading an object.
 pub(super) struct Look {
     /// The state of this server when the last read began, and the writes that it has found complete.
-    at: Beginning,
-    shown: Shown,
-    arrived: Option<Arrived>,
+    pub(super) at: Beginning,
+    pub(super) shown: Shown,
+    pub(super) arrived: Option<Arrived>,
     /// The presence of the root, and the plain values.
     pub(super) values: Vec<Cell>,
-    /// The content of the data type, or `None` if it is larger than a page.
-    content: Option<Vec<Cell>>,
+    /// The content of the data type, or `None` if it is larger than a page or may have only a part of an update.
+    pub(super) content: Option<Vec<Cell>>,
     /// The context for the client.
     pub(super) context: CausalContext,
 }
@@ -116,7 +116,7 @@ impl<'a> SelectedContent<'a> {
     /// The streams of one actor's selected rows.
     pub(super) fn streams(&self, object: &Partition, actor: ActorId) -> Vec<Stream> {
         let stream = |slice| Stream::new(object.clone(), slice, PAGE_ROWS);
-        let of_paths = self.paths.iter().map(|path| stream(rows::content_rows(actor, path, None)));
+        let of_paths = self.paths.iter().map(|path| stream(rows::content_rows(actor, path)));
         let of_places = self.places.chunks(PLACES_TOGETHER).map(|places| places.iter().cloned().map(Part::Blob));
         of_paths.chain(of_places.map(|places| stream(rows::content_of(actor)).among(places.collect()))).collect()
     }
@@ -232,11 +232,20 @@ impl Reader {
             let mut judged = shown.judge(&at, before.as_ref().map(|(shown, _)| shown), self.bounds);
             // Writes that only later looks show have begun during the read.
             if looks == 1 {
-                complete = self.await_all(shown.incomplete(&judged, self.bounds), effort).await?;
+                complete = self.await_all(name, shown.incomplete(&judged, self.bounds), effort).await?;
                 // The content of a large object is still to be read.
                 if !is_whole {
                     at.known.join(&complete);
                     judged = shown.judge(&at, None, self.bounds);
+                }
+            }
+            let mut doubtful = Vec::new();
+            if is_whole && self.bounds.precautions.include(Precaution::PagesAgree) {
+                doubtful = shown.unconfirmed(&at, Some(&rows), self.bounds);
+                // For an old write, a single read of its server's progress serves all later reads.
+                if looks == 1 && !doubtful.is_empty() && judged.is_at_rest() && self.have_ended(&doubtful, effort).await
+                {
+                    continue;
                 }
             }
             let is_enough = judged.is_at_rest() || (!is_whole && judged.has_all_siblings(&shown));
@@ -277,7 +286,8 @@ impl Reader {
                 values.push(rows::cell(row)?);
             }
             let content = rows.iter().filter(|row| row.section == CONTENT).map(rows::cell);
-            let content = if is_whole { Some(content.collect::<Result<Vec<_>, _>>()?) } else { None };
+            let is_atomic = is_whole && doubtful.is_empty() && !rows.iter().any(|row| shown.lacks_head_of(row));
+            let content = if is_atomic { Some(content.collect::<Result<Vec<_>, _>>()?) } else { None };
             if let Some(arrived) = &arrived {
                 context = arrived.with_list(context, &shown, &values, content.as_deref());
             }
@@ -285,27 +295,13 @@ impl Reader {
         }
     }
 
-    /// Waits for some writes, and returns those that are complete then.
-    async fn await_all(&self, writes: Vec<Incomplete>, effort: Effort) -> Result<CausalContext, StoreError> {
-        let mut complete = CausalContext::new();
-        for Incomplete { dot, ticket, at_latest } in writes {
-            if self.leases.actor() != Some(ticket.actor) {
-                progress::await_complete(&self.requests, ticket, at_latest, effort).await?;
-            } else if !self.progress.has_ended(ticket.time) {
-                // It was not acknowledged before the read.
-                continue;
-            }
-            complete.see(dot);
-        }
-        Ok(complete)
-    }
-
     /// The state of this server before a read.
-    fn begin(&self, name: &ObjectName) -> Beginning {
+    pub(super) fn begin(&self, name: &ObjectName) -> Beginning {
         let waits = self.bounds.precautions.include(Precaution::OwnWritesEnd);
         let ended = if waits { self.flights.ended(name) } else { self.flights.sent() };
         let own = self.leases.actor().map(|actor| Dot { actor, time: ended });
-        Beginning { start: self.requests.clock.wall(), own, known: self.known.of(name) }
+        let publications = self.progress.publications();
+        Beginning { start: self.requests.clock.wall(), own, known: self.known.of(name), publications }
     }
 
     /// Checks that no other server writes as this server's actor. Such a write would have a later time than all writes
@@ -317,7 +313,9 @@ impl Reader {
                 actor = actor.0,
                 "another server is writing with this server's actor ID; switching to a new actor ID"
             );
-            self.leases.drop_actor(actor);
+            if self.bounds.precautions.include(Precaution::OneServerAnActor) {
+                self.leases.abandon_actor(actor);
+            }
         }
     }
 
@@ -522,7 +520,12 @@ impl Reader {
     }
 
     /// Decodes some rows of an object, without the marked rows that do not count.
-    async fn decode(&self, object: &Partition, rows: Vec<Row>, effort: Effort) -> Result<Vec<ObjectRow>, StoreError> {
+    pub(super) async fn decode(
+        &self,
+        object: &Partition,
+        rows: Vec<Row>,
+        effort: Effort,
+    ) -> Result<Vec<ObjectRow>, StoreError> {
         let mut rows: Vec<ObjectRow> = rows.into_iter().map(ObjectRow::read).collect::<Result<_, _>>()?;
         marked_presence::filter_part(&mut rows, object, &self.requests, effort).await?;
         Ok(rows)
@@ -558,153 +561,4 @@ fn section(selection: &Selection) -> i64 {
 /// Whether an object with this cell exists. Tombstones do not count.
 pub(super) fn is_living(cell: &Cell) -> bool {
     !matches!(&cell.payload, Payload::Content(content) if content.deleted)
-}
-
-impl Look {
-    /// Returns the values, and the content at or below a path from `from` on.
-    pub(super) fn into_pages(
-        self,
-        reader: Arc<Reader>,
-        name: &ObjectName,
-        path: &Path,
-        from: Option<CellKey>,
-        patience: Duration,
-    ) -> (LiveCells, Box<dyn CellPages>) {
-        let Self { at, shown, arrived, values, content, context } = self;
-        // Without writers there is no content to read, and the context of this read is final.
-        let content = content.or_else(|| shown.writers_of_content().next().is_none().then(Vec::new));
-        let pages: Box<dyn CellPages> = match content {
-            Some(mut cells) => {
-                cells.retain(|cell| is_in_part(cell, path, from.as_ref()));
-                let cells = LiveCells::new(cells).all().to_vec();
-                Box::new(OnePage { cells, context })
-            }
-            None => {
-                let rows = merged_content(name, &shown, path, from.as_ref());
-                let (name, path, shown) = (name.clone(), path.clone(), shown.without_counts());
-                let remote = arrived.map(|arrived| {
-                    let mut listed = arrived.empty_list();
-                    arrived.list(&mut listed, &values, &context, &shown);
-                    RemoteCells { arrived, first_context: context, listed, has_pages: false }
-                });
-                Box::new(ContentPages {
-                    reader,
-                    name,
-                    path,
-                    rows,
-                    from,
-                    last_reread: None,
-                    at,
-                    shown,
-                    remote,
-                    patience,
-                })
-            }
-        };
-        (LiveCells::new(values), pages)
-    }
-}
-
-fn is_in_part(cell: &Cell, path: &Path, from: Option<&CellKey>) -> bool {
-    cell.key.path.is_within(path) && from.is_none_or(|from| cell.key >= *from)
-}
-
-/// The content rows of all writers at or below a path, from `from` on.
-fn merged_content(name: &ObjectName, shown: &Shown, path: &Path, from: Option<&CellKey>) -> Merged<Bytes> {
-    let partition = rows::partition(name);
-    let of_writer = |actor| Stream::new(partition.clone(), rows::content_rows(actor, path, from), PAGE_ROWS);
-    Merged::new(shown.writers_of_content().map(of_writer).collect(), rows::place_of)
-}
-
-/// The content of a small object.
-struct OnePage {
-    cells: Vec<Cell>,
-    context: CausalContext,
-}
-
-impl CellPages for OnePage {
-    fn next(&mut self) -> StoreFuture<'_, Vec<Cell>> {
-        Box::pin(std::future::ready(Ok(std::mem::take(&mut self.cells))))
-    }
-
-    fn seen(&self) -> CausalContext {
-        self.context.clone()
-    }
-}
-
-/// Reads the content of a large object page by page. Each page is read at its own moment. It has all writes that were
-/// complete before the first page, and maybe later ones.
-struct ContentPages {
-    reader: Arc<Reader>,
-    name: ObjectName,
-    path: Path,
-    rows: Merged<Bytes>,
-    from: Option<CellKey>,
-    /// The last register that the previous page has [read again](super::moved_registers).
-    last_reread: Option<Path>,
-    /// The state of this server when the heads were read, and their writes.
-    at: Beginning,
-    shown: Shown,
-    remote: Option<RemoteCells>,
-    patience: Duration,
-}
-
-/// What the pages have shown of other datacenters' writes.
-struct RemoteCells {
-    arrived: Arrived,
-    /// The context that applies until a page is read.
-    first_context: CausalContext,
-    listed: ListedCells,
-    has_pages: bool,
-}
-
-impl CellPages for ContentPages {
-    fn next(&mut self) -> StoreFuture<'_, Vec<Cell>> {
-        Box::pin(async move {
-            loop {
-                let effort = self.reader.requests.quorum_within(self.patience);
-                let rows = self.rows.next(&self.reader.requests, effort).await?;
-                if rows.is_empty() {
-                    return Ok(Vec::new());
-                }
-                let mut cells = Vec::with_capacity(rows.len());
-                for row in self.reader.decode(&rows::partition(&self.name), rows, effort).await? {
-                    cells.push(rows::cell(&row)?);
-                }
-                // The page may have ended between the presence of a register and its value.
-                cells.retain(|cell| Some(&cell.key.path) != self.last_reread.as_ref());
-                let reread = self.reader.complete_registers(&self.name, &mut cells, |_| true, effort).await?;
-                self.last_reread = reread.into_iter().next_back();
-                // Count after filtering, because a skip can reread rows that were already counted.
-                cells.retain(|cell| is_in_part(cell, &self.path, self.from.as_ref()));
-                cells.iter().for_each(|cell| self.shown.count(cell.dot));
-                if let Some(remote) = &mut self.remote {
-                    remote.arrived.list(&mut remote.listed, &cells, &remote.first_context, &self.shown);
-                    remote.has_pages = true;
-                }
-                if !cells.is_empty() {
-                    return Ok(LiveCells::new(cells).all().to_vec());
-                }
-            }
-        })
-    }
-
-    fn skip_to(&mut self, field: &Path) -> Result<(), StoreError> {
-        self.from = Some(CellKey { path: field.clone(), element: Element::Presence });
-        self.rows = merged_content(&self.name, &self.shown, &self.path, self.from.as_ref());
-        Ok(())
-    }
-
-    fn seen(&self) -> CausalContext {
-        // The content was read after the heads, so no head is fresh.
-        let judged = self.shown.judge(&self.at, Some(&self.shown), self.reader.bounds);
-        let mut context = self.shown.context(&judged);
-        match &self.remote {
-            Some(remote) if !remote.has_pages => context = remote.first_context.clone(),
-            Some(remote) => context = remote.arrived.limit(&context, &self.shown).with_listed(remote.listed.clone()),
-            None => {}
-        }
-        self.reader.known.learn(&self.name, &context);
-        context
-    }
 }

@@ -227,6 +227,12 @@ impl Stream {
         self
     }
 
+    /// Asks for all rows in the first page, unless reading them fails.
+    pub(super) fn at_once(mut self) -> Self {
+        self.size.rows = self.size.rows_max;
+        self
+    }
+
     /// Lets later pages be larger than a small first one. This is for a reader that may have to skip many rows.
     pub(super) fn growing(mut self) -> Self {
         self.size.rows_max = self.size.rows_max.max(FIRST_ROWS);
@@ -268,6 +274,9 @@ impl Stream {
                 Err(error) => error,
             };
             match error {
+                DatabaseError::Unavailable { .. } if effort.consistency == Consistency::AllIfHealthy => {
+                    return Err(error.told(true));
+                }
                 DatabaseError::TooManyDeletions => {
                     requests.hints.mark_heavy(&self.query.partition, requests.clock.passed());
                     if self.size.shorten() {
@@ -299,6 +308,11 @@ impl<P: Ord> Merged<P> {
     /// Rows with the same place are returned together, in any order.
     pub(super) fn new(streams: Vec<Stream>, place: fn(&Row) -> P) -> Self {
         Self { streams, place }
+    }
+
+    /// The place of the first row that has not been returned. Call this after [`next`](Self::next).
+    pub(super) fn next_place(&self) -> Option<P> {
+        self.streams.iter().filter_map(|stream| stream.rows.front()).map(self.place).min()
     }
 
     /// Returns the next rows of all streams. Later rows have later places. At the end, it returns no rows.

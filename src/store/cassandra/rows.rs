@@ -2,7 +2,7 @@
 //!
 //! | section | place | value | record |
 //! |---|---|---|---|
-//! | 0, heads | `00` | how many rows the write put, what its server knew, and its ticket | a mark |
+//! | 0, heads | `00` | how many rows the write put, what its server knew, its ticket, and the last compound write | a mark |
 //! | 1, siblings | a time | the value, if it is small | metadata, and what the put replaced |
 //! | 2, content | path and element | the payload | a mark, in presence rows |
 //! | 3, chunks | the time of the sibling, and a number | a piece of its value | |
@@ -72,7 +72,7 @@ pub(super) fn own_partition(key: &[u8]) -> Partition {
     partition(&ObjectName { bucket: BucketName::new(None, Bytes::from_static(&[0])), key: Bytes::copy_from_slice(key) })
 }
 
-fn actor_part(actor: ActorId) -> Part {
+pub(super) fn actor_part(actor: ActorId) -> Part {
     Part::Number(actor.0.cast_signed())
 }
 
@@ -112,14 +112,28 @@ fn end_of(beginning: &[u8]) -> Option<Bytes> {
     Some(end.into())
 }
 
-/// An actor's content at or below a path, from a cell on. With shortened names, it may have a few earlier rows too.
-pub(super) fn content_rows(actor: ActorId, path: &Path, from: Option<&CellKey>) -> Slice {
-    let mut rows = rows_within(actor, spell_path(path, &mut Vec::new()));
-    if let Some(from) = from {
-        let (place, _) = spell(from);
-        rows.from = Bound::Included(Part::Blob(group(&place)));
-    }
-    rows
+/// An actor's content at or below a path.
+pub(super) fn content_rows(actor: ActorId, path: &Path) -> Slice {
+    rows_within(actor, spell_path(path, &mut Vec::new()))
+}
+
+/// The content at or below a path, between two [places](place_of). The bounds apply to the rows of each actor.
+pub(super) fn content_between(path: &Path, from: Option<&Bytes>, until: Option<&Bytes>) -> Slice {
+    let all = content_rows(ActorId(0), path);
+    let from = from.map_or(all.from, |place| Bound::Included(Part::Blob(place.clone())));
+    let to = until.map_or(all.to, |place| Bound::Excluded(Part::Blob(place.clone())));
+    Slice { prefix: vec![Part::Number(CONTENT)], from, to }
+}
+
+/// The place at which the rows of a cell begin. With shortened names, a few earlier rows may follow it too.
+pub(super) fn first_place(key: &CellKey) -> Bytes {
+    group(&spell(key).0)
+}
+
+pub(super) fn is_of_siblings(change: &Change) -> bool {
+    let (Change::Put { row, .. } | Change::Clear { row, .. } | Change::Delete { rows: Slice { prefix: row, .. }, .. }) =
+        change;
+    row.first() == Some(&Part::Number(SIBLINGS))
 }
 
 /// All rows of content of an actor.
@@ -290,6 +304,8 @@ pub(super) struct Head {
     pub(super) known: CausalContext,
     /// The name of its write in the [progress](super::progress) of its server. 0.2.0 neither writes nor reads it.
     pub(super) ticket: Option<Dot>,
+    /// Its actor has made no [compound write](super::compound_writes) of the object after this time.
+    pub(super) compound: Time,
 }
 
 impl Head {
@@ -306,6 +322,7 @@ impl Head {
         if let Some(Dot { actor, time }) = self.ticket {
             out.put_u64(actor.0);
             out.put_u64(time.0);
+            encode_varint(self.written.0.saturating_sub(self.compound.0), &mut out);
         }
         out.freeze()
     }
@@ -322,7 +339,8 @@ impl Head {
             let known = take_context(&mut value)?;
             let ticket = value.try_get_u64().ok().zip(value.try_get_u64().ok());
             let ticket = ticket.map(|(actor, time)| Dot { actor: ActorId(actor), time: Time(time) });
-            Some(Self { written, rows, known, ticket })
+            let compound = Time(written.0.saturating_sub(decode_varint(&mut value).unwrap_or(0)));
+            Some(Self { written, rows, known, ticket, compound })
         };
         read().ok_or(StoreError::Damaged { what: "head of an object" })
     }
@@ -463,6 +481,8 @@ pub(super) struct Surroundings<'a> {
     pub(super) known: &'a CausalContext,
     /// The ticket of the write, if it has a head.
     pub(super) ticket: Option<Dot>,
+    /// See [`Head::compound`].
+    pub(super) compound: Time,
     /// The latest time that a write of another actor can have.
     pub(super) latest: Time,
 }
@@ -596,7 +616,7 @@ fn put_cell(cell: &Cell) -> Change {
 }
 
 fn put_head(dot: Dot, delta: &Delta, around: &Surroundings<'_>) -> Change {
-    let Surroundings { known, ticket, .. } = *around;
+    let Surroundings { known, ticket, compound, .. } = *around;
     let is_counted = |cell: &&Cell| {
         cell.dot == dot && !cell.key.is_root_presence() && !matches!(cell.key.element, Element::Sibling(_))
     };
@@ -609,7 +629,7 @@ fn put_head(dot: Dot, delta: &Delta, around: &Surroundings<'_>) -> Change {
         others.map(|&(actor, time)| Dot { actor, time }).collect()
     };
     let written = if dot == delta.dot { dot.time } else { delta.dot.time };
-    let head = Head { written, rows, known, ticket }.encode(dot.time);
+    let head = Head { written, rows, known, ticket, compound }.encode(dot.time);
     put(row_at(HEADS, dot.actor, Bytes::from_static(HEAD)), [Some(head), None], dot.time)
 }
 
@@ -737,13 +757,14 @@ mod tests {
         #[test]
         fn a_slice_of_content_has_what_lies_within_the_path(keys in vec(key(), 1..20), of in any::<prop::sample::Index>()) {
             let path = &of.get(&keys).path;
-            let rows = content_rows(DOT.actor, path, None);
+            let rows = content_rows(DOT.actor, path);
             for key in &keys {
                 let row = row_at(CONTENT, DOT.actor, spell(key).0);
                 prop_assert_eq!(rows.contains(&row), key.path.is_within(path), "{:?} in {:?}", key, path);
             }
             let from = of.get(&keys);
-            let rows = content_rows(DOT.actor, path, Some(from));
+            let prefix = content_of(DOT.actor).prefix;
+            let rows = Slice { prefix, ..content_between(path, Some(&first_place(from)), None) };
             for key in keys.iter().filter(|key| key.path.is_within(path) && *key >= from) {
                 prop_assert!(rows.contains(&row_at(CONTENT, DOT.actor, spell(key).0)), "{:?} behind {:?}", key, from);
             }
@@ -771,6 +792,7 @@ mod tests {
                 own_place,
                 known: &CausalContext::new(),
                 ticket: None,
+                compound: Time(9),
                 latest: Time(9),
             };
             object_changes(&Delta { dot: dot(9), puts: vec![cell], floors }, &around).own_place.unwrap().0
@@ -799,6 +821,7 @@ mod tests {
             own_place: None,
             known: &CausalContext::new(),
             ticket: None,
+            compound: Time(9),
             latest: Time(9),
         };
         assert_eq!(object_changes(&delta, &around).before.concat().len(), 2 * (CHUNKS_TOGETHER + 1));
@@ -808,7 +831,13 @@ mod tests {
     fn a_head_says_when_it_was_merged() {
         let known: CausalContext = [Dot { actor: ActorId(3), time: Time(4) }].into_iter().collect();
         for (written, ticket) in [(Time(9), None), (Time(9), Some(DOT)), (Time(1 << 60), Some(DOT))] {
-            let head = Head { written, rows: 300, known: known.clone(), ticket };
+            let head = Head {
+                written,
+                rows: 300,
+                known: known.clone(),
+                ticket,
+                compound: if ticket.is_some() { Time(5) } else { written },
+            };
             let row = stored(put(row_at(HEADS, DOT.actor, HEAD.into()), [Some(head.encode(DOT.time)), None], DOT.time));
             assert_eq!(Head::read(&row).unwrap(), head);
         }

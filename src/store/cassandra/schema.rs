@@ -18,6 +18,9 @@ pub enum Release {
 /// Why a table that does not exist cannot be used.
 pub(super) const MISSING: &str = "it is missing";
 
+/// After this time, a read also asks another replica. The default adapts to recent reads, and begins at 2.5 seconds.
+pub(super) const SPECULATIVE_RETRY: &str = "speculative_retry = '50ms'";
+
 /// The version of the tables. A server works on no other.
 pub(crate) const SCHEMA_VERSION: u32 = 1;
 
@@ -148,9 +151,9 @@ impl Shape {
             .into_iter()
             .chain(self.row.iter().map(|&column| column.to_owned()))
             .collect();
-        let with = if self.is_timed { format!(" WITH {options}") } else { String::new() };
+        let with = if self.is_timed { format!("{options}\n  AND ") } else { String::new() };
         format!(
-            "CREATE TABLE IF NOT EXISTS {keyspace}.{} (\n{columns}  PRIMARY KEY ({})\n){with}",
+            "CREATE TABLE IF NOT EXISTS {keyspace}.{} (\n{columns}  PRIMARY KEY ({})\n) WITH {with}{SPECULATIVE_RETRY}",
             self.name,
             key.join(", ")
         )
@@ -177,6 +180,10 @@ impl Shape {
 /// ascending.
 fn column_text(name: &str, kind: &str, role: &str, place: usize, is_rising: bool) -> String {
     format!("{name} {kind} {role} {place} {is_rising}")
+}
+
+pub(super) fn has_table(name: &str) -> bool {
+    SHAPES.iter().any(|shape| shape.name == name)
 }
 
 /// The tables of the main keyspace, or of a further one.

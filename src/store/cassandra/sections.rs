@@ -22,3 +22,5 @@ pub(super) const CHANGES: i64 = 8;
 pub(super) const DATACENTERS: i64 = 9;
 /// Not a part of an object: the expiry queue, and the state that its readers share.
 pub(super) const EXPIRY: i64 = 10;
+/// Not a part of an object: whether an attempt with an idempotency key takes effect, and its intent.
+pub(super) const DECISIONS: i64 = 11;

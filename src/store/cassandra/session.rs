@@ -24,18 +24,18 @@ use scylla::statement::{Consistency as Level, Statement as Unprepared};
 use scylla::value::CqlTimestamp;
 
 use super::database::{
-    Answer, Bookmark, ClockReading, Column, Consistency, Database, DatabaseError, Mutation, Page, Part, Partition,
-    Query, Row, Slot, Table, Topology,
+    Answer, Bookmark, ClockReading, Column, Consistency, Database, DatabaseError, Mutation, Objection, Page, Part,
+    Partition, Query, Row, Slot, Table, Topology,
 };
 use super::driver::admin_statements;
 use super::driver::connection::Connection;
 use super::driver::errors::{Witness, strange, told};
-use super::driver::slow_nodes::only;
+use super::driver::health::only;
 use super::driver::spurious_wakeups::without_yields;
 use super::driver::transactions::{self, Decisions, at_level, is_applied};
 use super::driver::values::{NO_VALUES, Values};
 use super::long_names::{NAME_BYTES_KEPT, cut};
-use super::remote_writers::RemoteWriters;
+use super::objections::Objections;
 use super::statements::{Statement, Value};
 use crate::domain::dot::{ActorId, Time};
 use crate::domain::key::DEFAULT_TYPE;
@@ -72,9 +72,8 @@ pub struct CassandraSession {
     pub(super) decisions: Decisions,
     /// The level that reads from a quorum in every datacenter.
     pub(super) each_quorum: Level,
-    /// Present only with `single`.
-    remote_writers: Option<RemoteWriters>,
-    _connection: Connection,
+    objections: Objections,
+    connection: Connection,
 }
 
 /// The form in which a statement is sent.
@@ -140,9 +139,8 @@ impl CassandraSession {
             known: Arc::new(RwLock::new(known)),
             decisions,
             each_quorum: admin_statements::each_quorum(&session).await?,
-            remote_writers: (options.datacenters == Datacenters::Single)
-                .then(|| RemoteWriters::watch(session.clone(), options.clone())),
-            _connection: connection,
+            objections: Objections::watch(session.clone(), options.clone(), admin_statements::release(&session).await?),
+            connection,
             session,
         })
     }
@@ -341,7 +339,7 @@ fn level(consistency: Consistency) -> Level {
     match consistency {
         Consistency::One => Level::LocalOne,
         Consistency::Quorum => Level::LocalQuorum,
-        Consistency::All => Level::All,
+        Consistency::All | Consistency::AllIfHealthy => Level::All,
     }
 }
 
@@ -378,11 +376,19 @@ fn row(table: Table, mut columns: ColumnIterator<'_, '_>) -> Result<Row, Databas
 
 impl Database for CassandraSession {
     fn read(&self, query: Query, consistency: Consistency, timeout: Duration) -> Answer<'_, Page> {
-        self.read_at(query, level(consistency), timeout)
+        Box::pin(async move {
+            let needed = match consistency {
+                Consistency::AllIfHealthy => Box::pin(self.only_local_replicas(&query.partition)).await?,
+                _ => Vec::new(),
+            };
+            let reading = self.read_at(query, level(consistency), timeout);
+            self.connection.health.guard(&needed, DatabaseError::NO_NODE, reading).await
+        })
     }
 
     fn write<'a>(&'a self, mutation: &'a Mutation, consistency: Consistency, timeout: Duration) -> Answer<'a, ()> {
-        Box::pin(async move {
+        let interrupted = DatabaseError::TimedOut { wanted: 1, had: 0 };
+        Box::pin(self.connection.health.guard(&[], interrupted, async move {
             let Mutation { partition, changes } = mutation;
             let keyspace = self.keyspace(partition).await?;
             let level = match consistency {
@@ -413,7 +419,7 @@ impl Database for CassandraSession {
                 }
             };
             answer.map(drop).map_err(|error| witness.told(error))
-        })
+        }))
     }
 
     fn partitions(&self, table: Table, after: Option<Bookmark>) -> Answer<'_, (Vec<Partition>, Option<Bookmark>)> {
@@ -472,8 +478,12 @@ impl Database for CassandraSession {
         if self.datacenters == Datacenters::Single { None } else { Some(self) }
     }
 
-    fn has_datacenter_conflict(&self) -> bool {
-        self.remote_writers.as_ref().is_some_and(RemoteWriters::exist)
+    fn objection(&self) -> Option<Objection> {
+        self.objections.current()
+    }
+
+    fn is_cut_off(&self) -> bool {
+        self.connection.health.is_cut_off()
     }
 
     fn identity(&self) -> Answer<'_, u64> {
@@ -511,14 +521,13 @@ impl Database for CassandraSession {
         })
     }
 
-    fn claim<'a>(&'a self, claimed: &'a Bytes, holder: u128) -> Answer<'a, bool> {
-        self.claim_for(claimed, holder, Duration::from_secs(30))
-    }
-
-    fn claim_for<'a>(&'a self, claimed: &'a Bytes, holder: u128, lifetime: Duration) -> Answer<'a, bool> {
+    fn claim<'a>(&'a self, claimed: &'a Bytes, holder: u128, lifetime: Duration, renews: bool) -> Answer<'a, bool> {
         Box::pin(async move {
             let holder = holder.to_be_bytes();
             let ttl_s = lifetime.as_secs_f64().ceil() as i32;
+            if renews {
+                return self.decide(&self.decisions.renew_claim, (ttl_s, &holder[..], &claimed[..], &holder[..])).await;
+            }
             let answer = self.session.execute_unpaged(&self.decisions.claim, (&claimed[..], &holder[..], ttl_s)).await;
             let answer = answer.map_err(told)?.into_rows_result().map_err(strange)?;
             let mut columns = answer.first_row::<ColumnIterator<'_, '_>>().map_err(strange)?;

@@ -1,12 +1,14 @@
 //! Implements [`Topology`] with the CQL driver. The coordinator of each request is a node of the local datacenter.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use scylla::cluster::ClusterState;
 use scylla::cluster::metadata::Strategy;
+use scylla::cluster::{ClusterState, Node};
 use scylla::statement::Consistency as Level;
+use uuid::Uuid;
 
 use super::database::{Answer, DatabaseError, Page, Partition, Query, Replicas, Slot, Topology};
 use super::driver::admin_statements;
@@ -46,13 +48,23 @@ fn has_only_three_replicas(error: &DatabaseError) -> bool {
 }
 
 impl CassandraSession {
-    async fn all_local(&self, partition: &Partition) -> Result<Level, DatabaseError> {
+    async fn replica_nodes(&self, partition: &Partition) -> Result<Vec<Arc<Node>>, DatabaseError> {
         let keyspace = self.keyspace_name(partition).await?;
         let key: Vec<_> = partition.key.iter().map(Value::Part).collect();
-        let state = self.session.get_cluster_state();
-        let mut replicas = state.get_endpoints(&keyspace, partition.table.columns().table, &key).map_err(strange)?;
-        replicas.retain(|(node, _)| node.datacenter.as_ref() == Some(&self.datacenter));
-        all_local_level(replicas.len(), replicas.iter().filter(|(node, _)| node.is_connected()).count())
+        let replicas = self.session.get_cluster_state().get_endpoints(&keyspace, partition.table.columns().table, &key);
+        Ok(replicas.map_err(strange)?.into_iter().map(|(node, _)| node).collect())
+    }
+
+    /// The replicas of a partition. Fails if some are in another datacenter.
+    pub(super) async fn only_local_replicas(&self, partition: &Partition) -> Result<Vec<Uuid>, DatabaseError> {
+        let id = |node: Arc<Node>| (node.datacenter.as_ref() == Some(&self.datacenter)).then_some(node.host_id);
+        self.replica_nodes(partition).await?.into_iter().map(id).collect::<Option<_>>().ok_or(DatabaseError::NO_NODE)
+    }
+
+    async fn all_local(&self, partition: &Partition) -> Result<Level, DatabaseError> {
+        let mut replicas = self.replica_nodes(partition).await?;
+        replicas.retain(|node| node.datacenter.as_ref() == Some(&self.datacenter));
+        all_local_level(replicas.len(), replicas.iter().filter(|node| node.is_connected()).count())
     }
 }
 

@@ -1,12 +1,11 @@
 //! The table `settings`, which has what all servers of a cluster must agree on.
 //!
-//! Most settings are fixed when the tables are created. The *choices* are made by the first server that starts, and an
-//! operator can change them.
+//! Some settings are fixed when the tables are created. The others are chosen by the first server that starts, and only
+//! `ombak cassandra schema --apply` changes them.
 
 use scylla::client::session::Session;
 use scylla::statement::Statement;
 
-use super::database::DatabaseError;
 use super::driver::admin_statements::{ask, rows};
 use super::driver::connection::{ClusterOptions, Datacenters, SessionError};
 use super::driver::transactions::metadata_levels;
@@ -24,7 +23,7 @@ pub(super) async fn read(session: &Session, keyspace: &str, name: &str) -> Resul
     Ok(rows::<(String,)>(session, &question, (name,)).await?.pop().map(|(value,)| value))
 }
 
-const DATACENTERS: &str = "cassandra_datacenters";
+pub(super) const DATACENTERS: &str = "cassandra_datacenters";
 
 fn mode_name(datacenters: Datacenters) -> &'static str {
     match datacenters {
@@ -47,7 +46,7 @@ fn choices(options: &ClusterOptions) -> [(&'static str, String); 2] {
 pub(crate) struct Behaviour {
     /// Whether conditions hold in the whole cluster. `None` leaves this to the keyspace.
     pub(crate) claims: Option<bool>,
-    /// Keys of the configuration with their values. A server that starts alone may change them.
+    /// Keys of the configuration with their values.
     pub(crate) keys: Vec<(&'static str, String)>,
     /// Whether these are for a server. A command only compares them with those that are stored.
     pub(crate) serves: bool,
@@ -63,70 +62,72 @@ impl Behaviour {
     }
 }
 
-/// Refuses a server whose choices differ from those of the cluster. Makes the choices that are missing.
-pub(super) async fn agree(session: &Session, options: &ClusterOptions) -> Result<(), SessionError> {
-    for (name, here) in choices(options) {
+/// Refuses a server or command whose settings differ from those of the keyspace, and stores the missing ones.
+pub(super) async fn agree(
+    session: &Session,
+    options: &ClusterOptions,
+    behaviour: Option<&Behaviour>,
+) -> Result<(), SessionError> {
+    let (mut stored, mut first, mut missing) = (Vec::new(), None, Vec::new());
+    let fixed = options.settings.iter().map(|&(name, here)| (name, here.to_string(), true));
+    let chosen = choices(options).into_iter().map(|(name, here)| (name, here, true));
+    let of_server = behaviour.iter().flat_map(|it| it.keys.iter().map(|(name, here)| (*name, here.clone(), it.serves)));
+    for (name, here, is_stored) in fixed.chain(chosen).chain(of_server) {
+        let Some(found) = read(session, &options.keyspace, name).await? else {
+            missing.extend(is_stored.then_some((name, here)));
+            continue;
+        };
+        if found != here && first.is_none() {
+            let is_fixed = options.settings.iter().any(|(fixed, _)| *fixed == name);
+            first = Some((key_of(name), difference(key_of(name), &here, &found, is_fixed)));
+        }
+        stored.push((key_of(name), found));
+    }
+    if let Some((key, message)) = first {
+        return Err(SessionError::Differs { key, message, stored });
+    }
+    for (name, here) in missing {
         let found = choose(session, options, name, &here).await?;
         if found != here {
-            return Err(differs(name, &here, &found));
+            return Err(SessionError::Unfit(difference(name, &here, &found, false)));
         }
     }
     Ok(())
 }
 
-/// Does the same for its behaviour. Returns whether the server must claim objects.
-pub(super) async fn agree_on(
-    session: &Session,
-    options: &ClusterOptions,
-    behaviour: &Behaviour,
-    is_alone: impl Future<Output = Result<bool, SessionError>>,
-) -> Result<bool, SessionError> {
-    let Some(claims) = read(session, &options.keyspace, CLAIMS).await?.map(|found| found == "1") else {
-        return Ok(behaviour.claims.unwrap_or(false));
-    };
-    if behaviour.claims == Some(!claims) {
-        return Err(differs("cassandra_conditional", scope(!claims), scope(claims)));
+/// Whether a server must claim objects.
+pub(super) async fn claims(session: &Session, keyspace: &str, behaviour: &Behaviour) -> Result<bool, SessionError> {
+    match read(session, keyspace, CLAIMS).await?.map(|found| found == "1") {
+        Some(claims) if behaviour.claims == Some(!claims) => {
+            Err(SessionError::Unfit(difference("cassandra_conditional", scope(!claims), scope(claims), false)))
+        }
+        stored => Ok(stored.or(behaviour.claims).unwrap_or(false)),
     }
-    let mut differing = Vec::new();
-    for (name, here) in &behaviour.keys {
-        let found = match behaviour.serves {
-            true => Some(choose(session, options, name, here).await?),
-            false => read(session, &options.keyspace, name).await?,
-        };
-        differing.extend(found.filter(|found| found != here).map(|found| (name, here, found)));
-    }
-    if let Some((name, here, found)) = differing.first()
-        && !(behaviour.serves && is_alone.await?)
-    {
-        return Err(differs(name, here, found));
-    }
-    for (name, here, found) in differing {
-        replace(session, options, name, here).await?;
-        tracing::info!(
-            name,
-            from = found,
-            to = here,
-            "a setting in the keyspace differed from this server's configuration. No other server is running, so the \
-             keyspace was updated to match"
-        );
-    }
-    Ok(claims)
 }
 
 fn scope(claims: bool) -> &'static str {
     if claims { "cluster" } else { "server" }
 }
 
-fn differs(name: &str, here: &str, found: &str) -> SessionError {
-    let reason = format!(
-        "{name} is {here:?} here, but {found:?} in the keyspace: all servers must use the same value. To change the \
+fn difference(key: &str, here: &str, found: &str, is_fixed: bool) -> String {
+    if is_fixed {
+        return format!(
+            "{key} is {here} here, but the cluster was set up with {found}: all servers must use the same value"
+        );
+    }
+    format!(
+        "{key} is {here:?} here, but {found:?} in the keyspace: all servers must use the same value. To change the \
          keyspace's value, run `ombak cassandra schema --apply` with the new value"
-    );
-    DatabaseError::Refused { reason }.into()
+    )
 }
 
 /// Returns the value of a setting. If there is none, this one becomes it.
-async fn choose(session: &Session, options: &ClusterOptions, name: &str, here: &str) -> Result<String, SessionError> {
+pub(super) async fn choose(
+    session: &Session,
+    options: &ClusterOptions,
+    name: &str,
+    here: &str,
+) -> Result<String, SessionError> {
     let keyspace = &options.keyspace;
     if let Some(found) = read(session, keyspace, name).await? {
         return Ok(found);
@@ -136,13 +137,18 @@ async fn choose(session: &Session, options: &ClusterOptions, name: &str, here: &
     Ok(read(session, keyspace, name).await?.unwrap_or_else(|| here.to_owned()))
 }
 
-async fn replace(session: &Session, options: &ClusterOptions, name: &str, here: &str) -> Result<(), SessionError> {
+pub(super) async fn replace(
+    session: &Session,
+    options: &ClusterOptions,
+    name: &str,
+    here: &str,
+) -> Result<(), SessionError> {
     let update = format!("UPDATE {}.settings SET value = ? WHERE name = ? IF EXISTS", options.keyspace);
     ask(session, transaction(update, options), &(here, name)).await.map(drop)
 }
 
 /// The key in the configuration for a setting that is fixed when the tables are created.
-pub(super) fn key_of(name: &'static str) -> &'static str {
+fn key_of(name: &'static str) -> &'static str {
     match name {
         "write_deadline_ms" => "cassandra_write_deadline_ms",
         "clock_skew_ms_max" => "cassandra_clock_skew_ms_max",
@@ -169,7 +175,8 @@ pub(super) async fn change(
     wanted.retain(|(name, _)| !omitted.contains(name));
     wanted.extend(behaviour.iter().flat_map(|behaviour| behaviour.keys.iter().cloned()));
     for (name, here) in wanted {
-        if let Some(found) = read(session, &options.keyspace, name).await?.filter(|found| *found != here) {
+        let found = choose(session, options, name, &here).await?;
+        if found != here {
             replace(session, options, name, &here).await?;
             told.push(changed(name, &found, &here));
         }
@@ -181,7 +188,7 @@ pub(super) async fn change(
             told.push(changed("cassandra_conditional", scope(!claims), scope(claims)));
         }
     }
-    for &(name, here) in &options.settings {
+    for &(name, here) in options.settings.iter().filter(|(name, _)| !omitted.contains(&key_of(name))) {
         let found = read(session, &options.keyspace, name).await?.filter(|found| *found != here.to_string());
         told.extend(found.map(|found| format!("{} stays {found}, since it cannot be changed", key_of(name))));
     }

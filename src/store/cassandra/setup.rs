@@ -7,14 +7,14 @@ use scylla::client::session::Session;
 use thiserror::Error;
 
 use super::database::DatabaseError;
-use super::driver::admin_statements::{self, LeaseRow, ask, idempotent, microseconds_since_1970, release, rows};
+use super::driver::admin_statements::{self, ask, idempotent, microseconds_since_1970, release, rows};
 use super::driver::connection::{ClusterOptions, Connection, Datacenters, SessionError, connect, connect_locally};
 use super::driver::errors::{strange, told};
 use super::driver::values::NO_VALUES;
-use super::remote_writers::{self, is_held};
 use super::schema::{self, FoundColumn, FoundTable, MISSING, Release, SCHEMA_VERSION, Schema};
 use super::session::CassandraSession;
 use super::settings::{self, Behaviour};
+use super::{objections, writing_datacenter};
 
 /// With fewer replicas, servers cannot write while a node is down.
 const REPLICAS_MIN: u32 = 3;
@@ -55,28 +55,10 @@ pub enum SetupError {
         /// What is wrong with it.
         fault: &'static str,
     },
-    /// Servers write in another datacenter too.
-    #[error(
-        "other servers are writing in the datacenter {datacenter}, so `cassandra_datacenters` must not be \"single\""
-    )]
-    AnotherDatacenter {
-        /// Its name.
-        datacenter: String,
-    },
     /// The tables have the version of another release.
     #[error("the tables have version {found}, but this release needs version {SCHEMA_VERSION}")]
     Version {
         /// What they say.
-        found: String,
-    },
-    /// A setting that all servers of a cluster must share has another value here.
-    #[error("{name} is {wanted} here, but the cluster was set up with {found}: all servers must use the same value")]
-    Setting {
-        /// Its name in the configuration.
-        name: &'static str,
-        /// What it is here.
-        wanted: u64,
-        /// What the tables say.
         found: String,
     },
     /// The database refuses the timestamps of writes, or replaces them.
@@ -113,7 +95,22 @@ pub(crate) async fn apply(
 ) -> Result<(bool, Vec<String>), SetupError> {
     let session = connect_locally(options).await?;
     let creates = create(&session, options, schema).await?;
+    shorten_waits(&session, schema).await?;
     Ok((creates, settings::change(&session, options, behaviour, omitted).await?))
+}
+
+/// Gives [`schema::SPECULATIVE_RETRY`] to the tables of earlier releases, unless an operator has chosen a value.
+async fn shorten_waits(session: &Session, schema: &Schema<'_>) -> Result<(), SessionError> {
+    let question = "SELECT table_name, speculative_retry FROM system_schema.tables WHERE keyspace_name = ?";
+    for keyspace in schema.keyspaces_by_replicas.iter().map(|(_, name)| &name[..]).chain([schema.keyspace]) {
+        for (table, policy) in rows::<(String, String)>(session, question, (keyspace,)).await? {
+            if policy.starts_with("99") && schema::has_table(&table) {
+                let statement = format!("ALTER TABLE {keyspace}.{table} WITH {}", schema::SPECULATIVE_RETRY);
+                session.query_unpaged(statement, NO_VALUES).await.map_err(told)?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Like [`create_schema`], but it changes no setting. This is for a server that starts.
@@ -180,7 +177,7 @@ async fn check_nodes(session: &Session, datacenter: &str, schema: &Schema<'_>) -
 /// When the cluster cannot be reached, would lose data, or does not fit the configuration.
 pub async fn open(options: &ClusterOptions) -> Result<CassandraSession, SetupError> {
     let connection = Connection::open(options).await?;
-    let identity = check(&connection.session, options).await?;
+    let identity = check(&connection.session, options, None).await?;
     Ok(CassandraSession::new(connection, options, identity).await?)
 }
 
@@ -191,8 +188,8 @@ pub(crate) async fn open_behaving(
 ) -> Result<(CassandraSession, bool), SetupError> {
     let connection = Connection::open(options).await?;
     let session = &*connection.session;
-    let identity = check(session, options).await?;
-    let claims = settings::agree_on(session, options, behaviour, is_alone(session, options)).await?;
+    let identity = check(session, options, Some(behaviour)).await?;
+    let claims = settings::claims(session, &options.keyspace, behaviour).await?;
     if options.datacenters == Datacenters::Local && behaviour.serves && !claims {
         tracing::warn!(
             "cassandra_conditional is \"server\": conditional writes do not exclude those of \
@@ -212,7 +209,7 @@ async fn schema_version(session: &Session, keyspace: &str) -> Result<Option<Stri
 }
 
 /// Refuses a cluster that would lose data, and warns about risky options. Returns the number that identifies the cluster.
-async fn check(session: &Session, options: &ClusterOptions) -> Result<u64, SetupError> {
+async fn check(session: &Session, options: &ClusterOptions, behaviour: Option<&Behaviour>) -> Result<u64, SetupError> {
     let ClusterOptions { keyspace, datacenter, .. } = options;
     check_datacenter(session, datacenter)?;
     let no_tables = || SetupError::NoTables { keyspace: keyspace.clone() };
@@ -222,12 +219,6 @@ async fn check(session: &Session, options: &ClusterOptions) -> Result<u64, Setup
     }
     let identity = settings::read(session, keyspace, "cluster_id").await?;
     let identity = identity.and_then(|identity| identity.parse().ok()).ok_or_else(no_tables)?;
-    for &(name, wanted) in &options.settings {
-        let found = settings::read(session, keyspace, name).await?.unwrap_or_default();
-        if found != wanted.to_string() {
-            return Err(SetupError::Setting { name: settings::key_of(name), wanted, found });
-        }
-    }
     let release = release(session).await?;
     let further = options.keyspaces_by_replicas.iter().map(|(_, keyspace)| keyspace);
     for name in [keyspace].into_iter().chain(further) {
@@ -250,21 +241,11 @@ async fn check(session: &Session, options: &ClusterOptions) -> Result<u64, Setup
             warn_of_replicas(&replication, options);
         }
     }
-    if options.datacenters == Datacenters::Single
-        && let Some(datacenter) = remote_writers::find(session, options).await?
-    {
-        return Err(SetupError::AnotherDatacenter { datacenter });
-    }
     check_times(session, keyspace).await?;
-    settings::agree(session, options).await?;
-    let log = "SELECT value FROM system_views.settings WHERE name = 'commitlog_sync'";
-    // ScyllaDB has no such table.
-    if let Ok(found) = rows::<(String,)>(session, log, ()).await
-        && found.first().is_some_and(|(sync,)| sync == "periodic")
-    {
-        tracing::warn!(
-            "commitlog_sync is periodic: if several nodes lose power at the same time, the last writes are lost"
-        );
+    objections::check_durability(session, options, release).await?;
+    settings::agree(session, options, behaviour).await?;
+    if options.datacenters == Datacenters::Single {
+        writing_datacenter::check(session, options).await?;
     }
     Ok(identity)
 }
@@ -301,30 +282,11 @@ async fn replication(
 }
 
 fn warn_of_replicas(replication: &HashMap<String, String>, options: &ClusterOptions) {
-    let ClusterOptions { keyspace, datacenter, datacenters, .. } = options;
+    let ClusterOptions { keyspace, datacenter, .. } = options;
     let replicas = replication.get(datacenter).and_then(|replicas| replicas.parse().ok());
     if replicas.is_some_and(|replicas: u32| replicas < REPLICAS_MIN) {
         tracing::warn!(keyspace, replicas, "with fewer than 3 replicas, servers cannot write while a node is down");
     }
-    if replication.len() > 1 && *datacenters == Datacenters::Single {
-        tracing::warn!(keyspace, "the keyspace has replicas in several datacenters: run Ombak in only one of them");
-    }
-}
-
-/// Whether no other server has a lease. One with the name and place of this server is from an earlier run.
-async fn is_alone(session: &Session, options: &ClusterOptions) -> Result<bool, SessionError> {
-    let is_of_other = |lease: &LeaseRow| is_held(lease) && lease.2.as_ref() != Some(&options.server_name);
-    for datacenter in admin_statements::datacenters(session) {
-        // During a network partition, the local copies of the other side's leases look expired.
-        let leases = match options.datacenters == Datacenters::Single || datacenter == options.datacenter {
-            true => Some(admin_statements::leases(session, &options.keyspace, &datacenter).await?),
-            false => admin_statements::current_leases(session, &options.keyspace, &datacenter).await?,
-        };
-        if leases.is_none_or(|leases| leases.iter().any(is_of_other)) {
-            return Ok(false);
-        }
-    }
-    Ok(true)
 }
 
 async fn tables(session: &Session, keyspace: &str, release: Release) -> Result<Vec<FoundTable>, SessionError> {

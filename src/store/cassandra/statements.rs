@@ -149,11 +149,13 @@ impl Statement {
             Verb::Delete => format!("DELETE FROM {table} USING TIMESTAMP ?"),
         };
         let given = partition.iter().chain(&row[..self.prefix_parts]).map(|part| format!("{part}=?"));
-        let next = row.get(self.prefix_parts).copied().unwrap_or_default();
+        let part = |at: usize| row.get(at).copied().unwrap_or_default();
+        let (next, bounded) =
+            (part(self.prefix_parts), part(self.prefix_parts + usize::from(self.verb == Verb::SelectAmong)));
         let edge = |(edge, signs): (Edge, [&str; 2])| match edge {
             Edge::Open => None,
-            Edge::Included => Some(format!("{next}{}?", signs[0])),
-            Edge::Excluded => Some(format!("{next}{}?", signs[1])),
+            Edge::Included => Some(format!("{bounded}{}?", signs[0])),
+            Edge::Excluded => Some(format!("{bounded}{}?", signs[1])),
         };
         let edges = self.edges.into_iter().zip([[">=", ">"], ["<=", "<"]]).filter_map(edge);
         let among = (self.verb == Verb::SelectAmong).then(|| format!("{next} IN ?"));

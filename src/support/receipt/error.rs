@@ -125,9 +125,14 @@ pub enum StoreError {
     /// The request needs a quorum of every datacenter.
     #[error("nothing was written, because this request needs every datacenter and one is unreachable")]
     DatacenterUnreachable,
-    /// A write could not claim its object in time, or used its claim to resolve an earlier write.
+    /// A write could not claim its object in time, or an earlier write of the object is still unfinished.
     #[error("nothing was written, because the object could not be locked in time: try again")]
     NotClaimed,
+    /// A read of several pages would have shown a part of an update.
+    #[error(
+        "the object changed while it was read: try again. If it is very large and busy, read it in parts or split it"
+    )]
+    Changing,
     /// A context does not identify all cells that its client was shown, so a remove would miss some.
     #[error(
         "nothing was written, because the context is from a datacenter that had not caught up with this object, and \
@@ -190,6 +195,7 @@ impl StoreError {
             | Self::Resyncing
             | Self::TooManyKeys
             | Self::DatacenterUnreachable
+            | Self::Changing
             | Self::NotClaimed => ErrorClass::Unavailable,
         }
     }
@@ -218,6 +224,7 @@ impl StoreError {
             | Self::Overtaken
             | Self::LongNames { .. }
             | Self::NoMemory
+            | Self::Changing
             | Self::TooManyKeys => Severity::Limit,
             Self::ManyRows { .. } => Severity::None,
             Self::Failed { .. } | Self::Damaged { .. } => Severity::Fault,

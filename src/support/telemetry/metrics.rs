@@ -210,7 +210,7 @@ pub(crate) static {
     ARCHIVE_PRIMARY_SILENCE: Gauge, "ombak_archive_primary_silence_seconds", [], "seconds since this standby's primary last archived a write or heartbeat";
     CASSANDRA_DATACENTERS_UNREACHABLE: Gauge, "ombak_cassandra_datacenters_unreachable", [], "other datacenters that are unreachable";
     CASSANDRA_DATACENTER_LAG: Gauge, "ombak_cassandra_datacenter_lag_seconds", [], "seconds of the other datacenters' writes that this datacenter may still lack";
-    CASSANDRA_DATACENTER_CONFLICT: Gauge, "ombak_cassandra_datacenter_conflict", [], "1 if servers write in another datacenter although `cassandra_datacenters` is `single`";
+    CASSANDRA_DATACENTER_CONFLICT: Gauge, "ombak_cassandra_datacenter_conflict", [], "1 if `cassandra_datacenters` is `single`, and another datacenter has taken over";
     // Embedded store
     STORE_MEMORY_NEEDED_BYTES: Gauge, "ombak_store_memory_needed_bytes", [], "bytes of store memory that the table indexes need for full speed";
     STORE_SWEEPS_PENDING: Gauge, "ombak_store_sweeps_pending", [], "removed fields and objects whose rows are still being deleted";

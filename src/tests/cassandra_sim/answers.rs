@@ -10,7 +10,7 @@ use crate::api::pbc::message::{Reply, Request};
 use crate::domain::dot::Time;
 use crate::domain::props::Property;
 use crate::domain::quorum::Quorum;
-use crate::store::cassandra::database::{Change, Consistency, DatabaseError, Part, Table};
+use crate::store::cassandra::database::{Change, Consistency, Database, DatabaseError, Part, Slot, Table};
 use crate::store::{Control, Objects, RecordStore};
 use crate::support::receipt::{Receipt, StoreError};
 use bytes::Bytes;
@@ -65,8 +65,10 @@ async fn an_error_says_that_nothing_was_made_only_if_no_attempt_can_have_arrived
         ([SILENCE, DatabaseError::Overloaded, DatabaseError::Overloaded], "timeout"),
     ] {
         let mut attempts = attempts.into_iter();
-        front.link.fail(move |_| attempts.next());
+        front.link.fail(move |call| matches!(call, Call::Write(..)).then(|| attempts.next()).flatten());
         assert_eq!(front.outcome(&add).await, text);
+        // The server finishes a write that has timed out.
+        sleep(Duration::from_secs(1)).await;
     }
 }
 
@@ -245,14 +247,24 @@ async fn two_servers() -> [Front; 2] {
     let (cluster, start) = (Cluster::new(Network::Calm, 0), Instant::now());
     let join = |number: usize| {
         let clock = TestClock::new(start, Duration::from_millis(1_000_000 + 200 * number as u64));
-        Front::join(cluster.clone(), number, clock, |options| options.lease = Duration::from_secs(15))
+        Front::join(cluster.clone(), number, clock, |options| {
+            (options.lease, options.actor_rest) = (Duration::from_secs(15), Duration::ZERO)
+        })
     };
     [join(0).await, join(1).await]
 }
 
-/// Makes a server lose its lease, and take another one after so many seconds.
+/// Keeps a server from renewing its lease for so many seconds.
 fn lose_lease(front: &Front, seconds: u64) {
     *front.link.slot_timeouts.lock().unwrap() = vec![Duration::from_secs(seconds)];
+}
+
+/// The same, and the slot cannot be renewed afterwards.
+async fn lose_slot(front: &Front, number: u32, seconds: u64) {
+    let slot = front.link.slot(number).await.unwrap().unwrap();
+    let taken = Slot { holder: Some(99), version: slot.version + 1, ..slot };
+    assert!(front.link.put_slot(number, Some(slot.version), &taken).await.unwrap());
+    lose_lease(front, seconds);
 }
 
 async fn members_and_context(front: &Front) -> (Vec<Bytes>, Bytes) {
@@ -266,7 +278,7 @@ async fn a_context_covers_what_another_server_wrote_as_the_former_actor_of_this_
     let actor = |front: &Front| front.store.grant(Time(0)).unwrap().actor;
     let former = actor(&first);
     lose_lease(&first, 30);
-    lose_lease(&second, 20);
+    lose_slot(&second, 1, 20).await;
     sleep(Duration::from_secs(40)).await;
     assert!(actor(&second) == former && actor(&first) != former);
 
@@ -281,7 +293,7 @@ async fn a_server_that_gets_its_actor_back_writes_after_the_server_that_had_it()
     let began = Instant::now();
     let [first, second] = two_servers().await;
     lose_lease(&first, 30);
-    lose_lease(&second, 20);
+    lose_slot(&second, 1, 20).await;
     // The first server takes its slot again just after the second one has left it.
     sleep_until(began + Duration::from_millis(32_950)).await;
     assert_eq!(second.outcome(&update("counters", "k", counter(1))).await, "ok");

@@ -4,29 +4,61 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use crate::api::pbc::message::generated::map_field::MapFieldType;
-use crate::store::cassandra::database::{Consistency, DatabaseError, Table};
+use crate::store::cassandra::database::{Change, Consistency, DatabaseError, Mutation, Part, Table};
+use crate::store::cassandra::{CassandraOptions, Precautions};
 use tokio::time::{Instant, sleep};
 
 use super::cluster::{Call, Cluster, Message, Network, TestClock};
 use super::front::Front;
-use crate::tests::requests::{change_numbers, counter, field, in_counter, in_register, map, update};
+use crate::tests::requests::{change_numbers, counter, counter_at_least, field, in_counter, in_register, map, update};
 
+/// The section of markers.
+const PROOFS: i64 = 6;
 const WRITE_TIME: Duration = Duration::from_millis(100);
 
 async fn shop(network: Network, stock: i64, claims: bool) -> [Front; 2] {
+    shop_with(network, stock, claims, Precautions::default()).await
+}
+
+async fn shop_with(network: Network, stock: i64, claims: bool, precautions: Precautions) -> [Front; 2] {
     let cluster = Cluster::new(network, 0);
     let clock = TestClock::new(Instant::now(), Duration::from_secs(1_800_000_000));
-    let join = |number| Front::join(cluster.clone(), number, clock.clone(), move |options| options.claims = claims);
+    let change = move |options: &mut CassandraOptions| (options.claims, options.precautions) = (claims, precautions);
+    let join = |number| Front::join(cluster.clone(), number, clock.clone(), change);
     let fronts = [join(0).await, join(1).await];
     fronts[0].ask(&update("counters", "k", counter(stock))).await.unwrap();
     fronts
 }
 
 async fn buy(front: &Front) -> Result<(), String> {
-    let (mut at_least, mut require) = (Vec::new(), Vec::new());
-    prost::encoding::sint64::encode(5, &1, &mut at_least);
-    prost::encoding::bytes::encode(1002, &at_least, &mut require);
-    front.ask_with(&update("counters", "k", counter(-1)), &require).await.map(drop)
+    front.ask_with(&update("counters", "k", counter(-1)), &counter_at_least(1)).await.map(drop)
+}
+
+/// A server crashes while it sells the last item, and another server sells that item too. Then a write of the
+/// first server arrives: its marker, or else its decrement.
+pub(super) async fn stock_after_late_write(precautions: Precautions, is_marker_late: bool) -> i64 {
+    let [first, second] = shop_with(Network::ByHand, 1, true, precautions).await;
+    let cluster = first.cluster.clone();
+    let is_marker = |mutation: &Mutation| matches!(&mutation.changes[0], Change::Put { row, .. } if row[..2] == [Part::Number(PROOFS), Part::Number(0)]);
+    first.link.fail(move |call| {
+        if matches!(call, Call::Write(mutation, _) if is_marker_late || !is_marker(mutation)) {
+            cluster.hold(|server, _, message| (server, message) == (0, Message::Write(Table::Objects)));
+        }
+        None
+    });
+    let crash = async {
+        sleep(WRITE_TIME).await;
+        first.link.stop(Duration::from_secs(3_000));
+        sleep(Duration::from_secs(5)).await;
+    };
+    tokio::select! {
+        result = buy(&first) => panic!("{result:?}"),
+        () = crash => {}
+    }
+    let _ = buy(&second).await;
+    first.cluster.release().await;
+    assert!(buy(&second).await.unwrap_err().starts_with("precondition failed"));
+    second.count("k").await
 }
 
 #[tokio::test(start_paused = true)]
@@ -51,10 +83,8 @@ async fn a_sale_that_reached_one_replica_is_not_repeated() {
 
     let away = DatabaseError::Unavailable { wanted: 3, had: 2 };
     second.link.fail(move |call| matches!(call, Call::Read(Consistency::All)).then(|| away.clone()));
-    assert!(!buy(&second).await.unwrap_err().starts_with("precondition failed"));
-    second.link.fail(|_| None);
-    assert!(buy(&second).await.unwrap_err().contains("nothing was written"));
     assert!(buy(&second).await.unwrap_err().starts_with("precondition failed"));
+    assert_eq!(second.count("k").await, 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -77,6 +107,22 @@ async fn a_busy_server_does_not_starve_another() {
         is_over.set(true);
     };
     tokio::join!(continuous, occasional);
+}
+
+#[tokio::test(start_paused = true)]
+async fn three_busy_servers_take_turns() {
+    let [first, second] = shop(Network::Calm, 1_000_000, true).await;
+    let clock = TestClock::new(Instant::now(), Duration::from_secs(1_800_000_001));
+    let third = Front::join(first.cluster.clone(), 2, clock, |options| options.claims = true).await;
+    let end = Instant::now() + Duration::from_secs(60);
+    let busy = async |front: &Front| {
+        front.link.delay_writes(Duration::from_millis(37));
+        while Instant::now() < end {
+            tokio::time::timeout(Duration::from_secs(2), buy(front)).await.unwrap().unwrap();
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::join!(busy(&first), busy(&second), busy(&third));
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use crate::domain::dot::Time;
-use crate::store::cassandra::database::{Change, Column, Part, Row, Slice};
+use crate::store::cassandra::database::{Change, Column, Part, Query, Row, Slice};
 use bytes::Bytes;
 
 /// The greatest number of tombstones that Cassandra reads for a page.
@@ -44,6 +44,35 @@ pub fn ends(slice: &Slice) -> (Place, Place) {
         Bound::Excluded(part) => at(part),
     };
     (from, to)
+}
+
+/// Where the rows of a query begin and end.
+pub fn ends_of(query: &Query) -> (Place, Place) {
+    if query.among.is_empty() { ends(&query.rows) } else { ends(&Slice::of(query.rows.prefix.clone())) }
+}
+
+/// The holder of each claim, and its expiry time.
+#[derive(Default)]
+pub struct Claims(BTreeMap<Bytes, (u128, tokio::time::Instant)>);
+
+impl Claims {
+    pub fn claim(&mut self, claimed: &Bytes, holder: u128, lifetime: std::time::Duration, renews: bool) -> bool {
+        let now = tokio::time::Instant::now();
+        self.0.retain(|_, (_, expiry)| now < *expiry);
+        let held = self.0.get(claimed).map(|(holder, _)| *holder);
+        if held == renews.then_some(holder) {
+            self.0.insert(claimed.clone(), (holder, now + lifetime));
+        }
+        self.0.get(claimed).is_some_and(|claim| claim.0 == holder)
+    }
+
+    pub fn has(&self, claimed: &Bytes) -> bool {
+        self.0.get(claimed).is_some_and(|(_, expiry)| tokio::time::Instant::now() < *expiry)
+    }
+
+    pub fn give_up(&mut self, claimed: &Bytes, holder: u128) {
+        self.0.retain(|id, claim| (id, claim.0) != (claimed, holder));
+    }
 }
 
 /// The bytes of the values in some rows.
@@ -137,10 +166,11 @@ impl Data {
     }
 
     /// The answer of a replica for single rows, or for rows with a prefix.
-    pub fn view_among(&self, prefix: &[Part], among: &[Part]) -> Option<Self> {
+    pub fn view_among(&self, query: &Query) -> Option<Self> {
         let mut all = Self::default();
-        for part in among {
-            let (from, to) = ends(&Slice::of([prefix, std::slice::from_ref(part)].concat()));
+        for part in &query.among {
+            let prefix = [&query.rows.prefix[..], std::slice::from_ref(part)].concat();
+            let (from, to) = ends(&Slice { prefix, ..query.rows.clone() });
             all.merge(&self.view(&from, &to, usize::MAX)?.0);
         }
         Some(all)

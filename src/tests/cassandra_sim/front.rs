@@ -12,6 +12,7 @@ use crate::store::cassandra::{CassandraOptions, CassandraStore, Clock, SystemClo
 use tokio::time::Instant;
 
 use super::cluster::{Cluster, Network, ServerLink, TestClock};
+use crate::tests::requests::fetch;
 use crate::tests::service;
 use crate::tests::text;
 
@@ -53,7 +54,8 @@ impl Front {
         change: impl FnOnce(&mut CassandraOptions),
     ) -> Self {
         let link = ServerLink::new(&cluster, number, Duration::ZERO);
-        let mut options = CassandraOptions { turns: 16, lease: LEASE, ..CassandraOptions::new(number as u128 + 1) };
+        let mut options =
+            CassandraOptions { turns: 16, lease: LEASE, ..CassandraOptions::new((number as u128 + 1) << 32) };
         change(&mut options);
         let store = Arc::new(CassandraStore::open(link.clone(), clock.clone(), options).await.unwrap());
         let options = EngineOptions { create_default_types: true, ..EngineOptions::default() };
@@ -95,6 +97,13 @@ impl Front {
             Some(Reply::Error(error)) => Err(text(&error.errmsg)),
             _ => Ok(replies),
         }
+    }
+
+    /// The value of a counter in the type `counters`.
+    pub async fn count(&self, key: &str) -> i64 {
+        let replies = self.ask(&fetch("counters", key)).await.unwrap();
+        let [Reply::DtFetch(reply)] = &replies[..] else { panic!("{replies:?}") };
+        reply.value.as_ref().map_or(0, |value| value.counter_value())
     }
 
     /// The text of a request's error, or `ok`.

@@ -171,7 +171,7 @@ pub fn play(seed: u64, rules: Rules) -> Outcome {
             return Outcome { seeds: 1, ..Outcome::default() };
         }
         if cluster.chance(0.3) {
-            // Its lease ends, and a new server takes its actor.
+            // Its lease ends, and a new server starts.
             servers[0].link.stop(Duration::from_millis(1_600 + cluster.below(400)));
             sleep(Duration::from_millis(1_530)).await;
             servers.extend(world.start_server(9, Duration::ZERO).await.ok());

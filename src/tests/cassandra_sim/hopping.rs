@@ -74,12 +74,13 @@ async fn a_read_of_a_large_map_has_each_register_while_another_server_assigns_it
     }
 }
 
-/// Without a publication, as after a crash, the reader waits until the write is too old to be acknowledged.
+/// Without a publication, as after a crash, the reader repairs the write itself.
 #[tokio::test(start_paused = true)]
 async fn a_context_covers_a_write_that_has_lost_a_row_whether_its_server_publishes_or_not() {
-    for (publishes, wait) in
-        [(true, Duration::ZERO..Duration::from_millis(20)), (false, Duration::from_secs(5)..Duration::from_secs(6))]
-    {
+    for (publishes, wait) in [
+        (true, Duration::ZERO..Duration::from_millis(20)),
+        (false, Duration::from_millis(100)..Duration::from_millis(200)),
+    ] {
         let [one, other] = Front::two().await;
         one.link.fail(move |call| (!publishes && matches!(call, Call::Publish)).then_some(NO_NODE));
         send(&one, update("sets", "k", set(&["x", "y"], &[]))).await;

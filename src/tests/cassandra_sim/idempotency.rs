@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use crate::api::pbc::message::Reply;
 use crate::store::cassandra::database::{Consistency, Database, DatabaseError, Part, Query, Slice, Table};
 use tokio::time::{Instant, sleep};
 
 use super::cluster::{Call, Cluster, Held, Message, Network, TestClock, settle};
 use super::front::Front;
-use crate::tests::requests::{counter, fetch, idempotency_key, update};
+use crate::tests::requests::{counter, idempotency_key, update};
 
 const WRITE: Message = Message::Write(Table::Objects);
 const MINUTE: Duration = Duration::from_secs(60);
@@ -21,12 +20,6 @@ async fn two(network: Network) -> [Front; 2] {
 
 async fn increment(front: &Front, key: &str) -> Result<(), String> {
     front.ask_with(&update("counters", "k", counter(1)), &idempotency_key(key)).await.map(drop)
-}
-
-async fn count(front: &Front) -> i64 {
-    let replies = front.ask(&fetch("counters", "k")).await.unwrap();
-    let [Reply::DtFetch(reply)] = &replies[..] else { panic!("{replies:?}") };
-    reply.value.as_ref().map_or(0, |value| value.counter_value())
 }
 
 /// Lets the first attempt time out, and loses some of its messages. Reads of a quorum then ask the replicas 0 and 1.
@@ -42,9 +35,9 @@ async fn after_loss(lost: Held) -> [Front; 2] {
 }
 
 async fn expect_count(front: &Front, expected: i64) {
-    assert_eq!(count(front).await, expected);
+    assert_eq!(front.count("k").await, expected);
     front.cluster.repair();
-    assert_eq!(count(front).await, expected);
+    assert_eq!(front.count("k").await, expected);
 }
 
 #[tokio::test(start_paused = true)]
@@ -68,14 +61,13 @@ async fn a_later_increment_does_not_replace_one_that_is_in_doubt() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_retry_does_not_guess_while_a_replica_is_away() {
-    let [_first, second] = after_loss(|_, replica, message| message == WRITE && replica < 2).await;
+async fn a_retry_needs_only_a_quorum() {
+    let [first, second] = after_loss(|_, replica, message| message == WRITE && replica < 2).await;
+    first.link.stop(MINUTE);
     let away = DatabaseError::Unavailable { wanted: 3, had: 2 };
     second.link.fail(move |call| matches!(call, Call::Read(Consistency::All)).then(|| away.clone()));
-    assert_eq!(increment(&second, "a").await, Err("timeout".into()));
-    increment(&second, "b").await.unwrap();
-    second.link.fail(|_| None);
     increment(&second, "a").await.unwrap();
+    increment(&second, "b").await.unwrap();
     expect_count(&second, 2).await;
 }
 
@@ -94,7 +86,7 @@ async fn twins_at_two_servers_count_once_at_any_distance() {
         };
         assert_eq!(tokio::join!(increment(&first, &key), later), (Ok(()), Ok(())));
     }
-    assert_eq!(count(&first).await, 25);
+    assert_eq!(first.count("k").await, 25);
 }
 
 #[tokio::test(start_paused = true)]
@@ -113,11 +105,11 @@ async fn a_key_lasts_for_its_retention_across_hours_and_then_leaves_no_row() {
     sleep(MINUTE * 60).await;
     increment(&second, "a").await.unwrap();
     settle().await;
-    assert_eq!((count(&first).await, rows().await), (1, 2));
+    assert_eq!((first.count("k").await, rows().await), (1, 2));
     sleep(MINUTE * 20).await;
     assert_eq!(rows().await, 0);
     increment(&second, "a").await.unwrap();
-    assert_eq!(count(&first).await, 2);
+    assert_eq!(first.count("k").await, 2);
 }
 
 #[tokio::test(start_paused = true)]
@@ -126,5 +118,5 @@ async fn a_write_may_wait_for_a_busy_object_for_longer_than_a_write_deadline() {
     front.link.delay_writes(Duration::from_millis(100));
     let keys: Vec<_> = (0..60).map(|number| number.to_string()).collect();
     futures_util::future::try_join_all(keys.iter().map(|key| increment(&front, key))).await.unwrap();
-    assert_eq!(count(&front).await, 60);
+    assert_eq!(front.count("k").await, 60);
 }

@@ -158,8 +158,8 @@ impl Database for Site {
         self.link.bucket_types()
     }
 
-    fn claim<'a>(&'a self, claimed: &'a Bytes, holder: u128) -> Answer<'a, bool> {
-        self.link.claim(claimed, holder)
+    fn claim<'a>(&'a self, claimed: &'a Bytes, holder: u128, lifetime: Duration, renews: bool) -> Answer<'a, bool> {
+        self.link.claim(claimed, holder, lifetime, renews)
     }
 
     fn give_up<'a>(&'a self, claimed: &'a Bytes, holder: u128) -> Answer<'a, ()> {

@@ -18,6 +18,7 @@ mod leases;
 mod limits;
 mod local_records;
 mod overwrites;
+mod promises;
 mod races;
 mod records;
 mod recovery;

@@ -1,16 +1,18 @@
-//! Tests writes of one key at two servers at once, in a bucket without `allow_mult`.
+//! Tests writes of one key at two servers at once: puts in a bucket without `allow_mult`, and increments at an expiry.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::api::pbc::message::generated::rpb_index_req::IndexQueryType;
 use crate::api::pbc::message::generated::{RpbIndexReq, RpbListKeysReq, RpbPair};
 use crate::api::pbc::message::{Reply, Request};
+use crate::domain::props::{Property, PropsChange};
 use crate::store::cassandra::database::{DatabaseError, Table};
 use tokio::time::sleep;
 
 use super::cluster::Call;
 use super::front::Front;
-use crate::tests::requests::{delete, get, put};
+use crate::tests::requests::{counter, delete, get, put, update};
 use crate::tests::text;
 
 /// The value is its own term. `delete` is a delete, and `plain` has no term.
@@ -94,4 +96,30 @@ async fn a_further_delete_removes_the_loser_under_a_tombstone() {
     let fronts = race_without_an_end(Front::two().await, "delete").await;
     fronts[1].ask(&write("delete")).await.unwrap();
     assert_eq!(found(&fronts[1]).await, only("delete"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_increment_in_flight_at_an_expiry_does_not_carry_the_old_count() {
+    let mut counts = BTreeSet::new();
+    for delay_ms in (0..1_000).step_by(90) {
+        let [one, other] = Front::two().await;
+        let properties = vec![Property::ExpireAfterMs(10_000)];
+        one.engine.buckets().update_type("counters".into(), PropsChange { properties }).await.unwrap();
+        sleep(Duration::from_secs(5)).await;
+        one.ask(&update("counters", "k", counter(5))).await.unwrap();
+        sleep(Duration::from_millis(9_990)).await;
+        one.link.delay_writes(Duration::from_millis(delay_ms));
+        let after_expiry = async {
+            sleep(Duration::from_millis(20)).await;
+            other.ask(&update("counters", "k", counter(100))).await.unwrap();
+            other.count("k").await
+        };
+        let increment = update("counters", "k", counter(1));
+        let (in_flight, first) = tokio::join!(one.ask(&increment), after_expiry);
+        // Either the increment has renewed the counter, or it has expired with the counter and is not acknowledged.
+        assert!(first == 106 || (first == 100 && in_flight.is_err()), "{first} after {delay_ms} ms");
+        assert_eq!(other.count("k").await, first, "after {delay_ms} ms");
+        counts.insert(first);
+    }
+    assert_eq!(counts.len(), 2);
 }

@@ -18,7 +18,7 @@ use crate::domain::dot::{Dot, Time};
 use crate::domain::key::ObjectName;
 use crate::domain::selection::Selection;
 use crate::store::Grant;
-use crate::store::cassandra::database::Table;
+use crate::store::cassandra::database::{DatabaseError, Table};
 use crate::store::cassandra::{Precaution, Precautions};
 use crate::store::{Control, Objects};
 use crate::support::receipt::Receipt;
@@ -26,8 +26,9 @@ use bytes::Bytes;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use super::cluster::{Cluster, Message, Network, settle};
-use super::world::{DEADLINE, DEMAND, LEASE, SKEW, Server, World, increment, name, set};
+use super::cluster::{Call, Cluster, Message, Network, settle};
+use super::world::{DEADLINE, DEMAND, LEASE, SKEW, Server, TIDYING, World, increment, name, set};
+use super::{conditions, promises};
 
 const WRITER: usize = 0;
 const READER: usize = 1;
@@ -68,6 +69,11 @@ impl Stage {
         tokio::time::advance(DEADLINE * 2).await;
         world.fetch(&reader).await.unwrap();
         Some(Self { world, cluster, writer, reader })
+    }
+
+    /// Starts a server that takes the actor of an expired lease at once.
+    async fn start_successor(&self, ahead: Duration) -> Arc<Server> {
+        self.world.start_server_with(THIRD, ahead, |options| options.actor_rest = Duration::ZERO).await.unwrap()
     }
 
     /// The value of the counter.
@@ -357,11 +363,11 @@ async fn a_server_that_wakes_up(precautions: Precautions) -> bool {
     assert!(stage.increment(&stage.writer).await);
     let successor = async {
         sleep(LEASE * 3 / 2).await;
-        let successor = stage.world.start_server(THIRD, Duration::ZERO).await.unwrap();
-        assert!(stage.increment(&successor).await);
+        let successor = stage.start_successor(Duration::ZERO).await;
+        assert!(stage.increment(&successor).await && stage.increment(&successor).await);
     };
     let (is_counted, ()) = stage.increment_across(LEASE * 3, successor).await;
-    stage.counted().await >= 2 + i128::from(is_counted)
+    stage.counted().await >= 3 + i128::from(is_counted)
 }
 
 /// A write begins before the lease of its server ends. Before the write is complete, another server begins. Its clock may be
@@ -377,7 +383,7 @@ async fn a_write_across_the_end_of_a_lease(precautions: Precautions, begins: [Du
     let first = stage.add("first");
     settle().await;
     sleep(after).await;
-    let successor = stage.world.start_server(THIRD, ahead).await.unwrap();
+    let successor = stage.start_successor(ahead).await;
     stage.world.add(&successor, "second").await.unwrap();
     let seen = stage.fetch().await.unwrap();
     cluster.release().await;
@@ -547,11 +553,18 @@ async fn a_value_that_ends(precautions: Precautions) -> bool {
     is_found && !stage.is_found().await
 }
 
-/// A put times out, but it has succeeded.
+/// A put times out, and its server cannot finish it. It succeeds after a later put has failed.
 async fn a_put_that_comes_to_light(precautions: Precautions) -> bool {
     let stage = Stage::set(precautions, 1).await;
     stage.cluster.hold(|_, _, message| message == WRITE);
     assert!(!stage.put(indexed("late")).await.unwrap());
+    let rejection = DatabaseError::Refused { reason: "no".to_owned() };
+    stage.writer.link.fail(move |call| matches!(call, Call::Write(..)).then(|| rejection.clone()));
+    sleep(TIDYING * 2).await;
+    stage.writer.link.fail(|_| None);
+    stage.cluster.hold(|_, replica, message| replica != 0 && message == WRITE_ENTRY);
+    assert!(!stage.put(indexed("fails")).await.unwrap());
+    stage.cluster.hold(|_, _, _| false);
     sleep(DEADLINE).await;
     stage.cluster.release().await;
     assert!(stage.is_shown().await);
@@ -569,6 +582,27 @@ async fn a_put_that_fails(precautions: Precautions) -> bool {
     stage.cluster.release().await;
     sleep(LONG).await;
     stage.is_found().await
+}
+
+/// An update adds a member and increments the counter, but reaches only one replica. Then its server increments again,
+/// or crashes and is replaced by another. The member must not appear without the first increment.
+async fn an_update_on_one_replica(precautions: Precautions, crashes: bool) -> bool {
+    let stage = Stage::set(precautions, 1).await;
+    let mut update = set(SetOperation { adds: vec!["half".into()], removes: Vec::new() });
+    update.updates.extend(increment(1).updates);
+    stage.cluster.hold(|_, replica, message| replica < 2 && message == WRITE);
+    assert!(stage.world.update(&stage.writer, update, None).await.is_err());
+    stage.writer.link.stop(if crashes { LONG } else { Duration::ZERO });
+    stage.cluster.lose_held().await;
+    stage.cluster.release().await;
+    sleep(LEASE * 2).await;
+    let next = match crashes {
+        true => stage.world.start_server(THIRD, Duration::ZERO).await.unwrap(),
+        false => stage.writer.clone(),
+    };
+    assert!(stage.increment(&next).await);
+    stage.cluster.repair();
+    stage.counted().await == 2
 }
 
 /// Plays a schedule that fails without a precaution. Returns whether it succeeds.
@@ -598,6 +632,11 @@ async fn goes_well(without: Precaution, precautions: Precautions) -> bool {
         Precaution::OldEntriesLast => a_value_that_ends(precautions).await,
         Precaution::LateUndoing => a_put_that_comes_to_light(precautions).await,
         Precaution::UndoingSparesLiving => a_put_that_fails(precautions).await,
+        Precaution::DoubtsEnd => an_update_on_one_replica(precautions, false).await,
+        Precaution::ActorsRest => an_update_on_one_replica(precautions, true).await,
+        Precaution::MarkersReplace => conditions::stock_after_late_write(precautions, true).await == 0,
+        Precaution::IntentsFirst => conditions::stock_after_late_write(precautions, false).await == 0,
+        Precaution::PagesAgree => promises::reads_between_updates_are_atomic(precautions).await,
     }
 }
 
@@ -690,22 +729,6 @@ async fn a_replaced_value_does_not_return_where_nothing_is_repaired() {
     stage.cluster.forget_deletions();
     stage.cluster.ask([1, 2]);
     assert_eq!(stage.values().await, ["new"]);
-}
-
-/// A put times out. The next one fails before it changes the object. Only then does the first one succeed.
-#[tokio::test(start_paused = true)]
-async fn a_failed_put_keeps_the_index_entries_of_an_earlier_one_that_comes_to_light() {
-    let stage = Stage::set(Precautions::default(), 1).await;
-    stage.cluster.hold(|_, _, message| message == WRITE);
-    assert!(!stage.put(indexed("late")).await.unwrap());
-    stage.cluster.hold(|_, replica, message| replica != 0 && message == WRITE_ENTRY);
-    let (world, none) = (&stage.world, CausalContext::new());
-    assert!(world.put(&stage.writer, indexed("fails"), &none, true).await.is_err());
-    settle().await;
-    stage.cluster.release().await;
-    assert_eq!(stage.values().await, ["late"]);
-    sleep(LONG).await;
-    assert!(stage.is_found().await);
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,10 +2,12 @@
 //! wrong. Run these tests with `tests/cassandra/faults.sh`, which gives them a network of their own.
 #![cfg(target_os = "linux")]
 
+mod basho;
 #[path = "../../support/cluster.rs"]
 mod cluster;
 #[path = "../../support/dumps.rs"]
 mod dumps;
+mod gaps;
 #[path = "../history.rs"]
 mod history;
 #[path = "../load.rs"]
@@ -15,6 +17,7 @@ mod marks;
 mod network;
 mod nodes;
 mod planted;
+mod promises;
 #[path = "../../support/requests.rs"]
 mod requests;
 mod run;

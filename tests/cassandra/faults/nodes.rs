@@ -10,9 +10,6 @@ use crate::network::{Host, NAMESPACES, NET};
 use crate::support::wait_until;
 use crate::{succeed, work_dir};
 
-/// A node is marked down after 7 s of silence, in place of 20 s. The tests see the time before and the time after that.
-const FAILURE_DETECTOR: &str = "-Dcassandra.fd_initial_value_ms=400 -Dcassandra.fd_max_interval_ms=1";
-
 pub struct Nodes {
     dir: PathBuf,
     pub contact_points: String,
@@ -21,15 +18,14 @@ pub struct Nodes {
 fn script(name: &str) -> Command {
     let mut command = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cassandra").join(name));
     command.env("CASSANDRA_NET", NET).env("CASSANDRA_NAMESPACES", NAMESPACES);
-    command.env("CASSANDRA_JVM_FLAGS", format!("-XX:TieredStopAtLevel=1 {FAILURE_DETECTOR}"));
+    command.env("CASSANDRA_JVM_FLAGS", "-XX:TieredStopAtLevel=1");
     command
 }
 
 impl Nodes {
     pub fn start() -> Nodes {
-        let (dir, yaml) = (work_dir(), work_dir().join("more.yaml"));
-        fs::write(&yaml, "commitlog_sync: group\ncommitlog_sync_group_window: 10ms\n").unwrap();
-        let contact_points = succeed(script("start.sh").arg("3").arg(&dir).env("CASSANDRA_YAML", yaml));
+        let dir = work_dir();
+        let contact_points = succeed(script("start.sh").arg("3").arg(&dir));
         Nodes { dir, contact_points: contact_points.trim().to_owned() }
     }
 
@@ -38,8 +34,21 @@ impl Nodes {
         succeed(script("node.sh").args([verb, &Host::Node(node).number().to_string()]).arg(&self.dir).args(more))
     }
 
+    fn path(&self, node: usize, file: &str) -> PathBuf {
+        self.dir.join(format!("node{}/{file}", Host::Node(node).number()))
+    }
+
     fn read(&self, node: usize, file: &str) -> String {
-        fs::read_to_string(self.dir.join(format!("node{}/{file}", Host::Node(node).number()))).unwrap()
+        fs::read_to_string(self.path(node, file)).unwrap()
+    }
+
+    /// Replaces a text in the configuration of a node, and restarts the node.
+    pub fn reconfigure(&self, node: usize, old: &str, new: &str) {
+        let yaml = self.read(node, "cassandra.yaml");
+        assert!(yaml.contains(old), "{yaml}");
+        fs::write(self.path(node, "cassandra.yaml"), yaml.replace(old, new)).unwrap();
+        self.ask("term", node, &[]);
+        self.mend();
     }
 
     /// Sends a signal to some nodes, within microseconds.

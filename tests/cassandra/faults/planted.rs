@@ -6,7 +6,10 @@ use crate::dumps::done;
 use crate::history::{Act, Call, Fault, Outcome, check};
 use crate::load::Load;
 use crate::marks::Shape;
+use crate::promises::{Broken, Promises};
+use crate::requests::{counter, in_counter, map, update};
 use crate::run::{ALL, Run, site};
+use crate::servers::Build;
 
 /// What the check finds if the history has a call that the cluster does not know.
 fn found_with(load: &Load, act: Act, outcome: Outcome, send: impl FnOnce()) -> Option<Fault> {
@@ -67,4 +70,24 @@ fn the_check_finds_planted_faults() {
     let (stranger, _) = load.objects.write(Shape::Set, marks[0].0.1, 99);
     let send = || drop(done(&mut server.connect(), &stranger));
     assert_eq!(found_with(&load, Act::Write(marks), unknown(), send), Some(Fault::NeverWritten));
+}
+
+#[test]
+fn the_check_finds_broken_promises() {
+    let mut site = site();
+    site.mend(&Build::Current);
+    let server = site.servers.get(0);
+    let planted = [
+        ("maps", "large", map(&[], &[in_counter("0000", -1)]), Broken::PartOfUpdate),
+        ("counters", "paid", counter(1), Broken::NotOnce),
+        ("counters", "paid", counter(-1), Broken::NotOnce),
+        ("counters", "item", counter(-3), Broken::BelowMinimum),
+    ];
+    for (number, (bucket_type, kind, operation, broken)) in planted.into_iter().enumerate() {
+        let promises = Promises::new(&format!("broken{number}"), &[server.address]);
+        promises.pay(&mut Default::default());
+        promises.finish().unwrap();
+        done(&mut server.connect(), &update(bucket_type, &promises.key(kind, 0), operation));
+        assert_eq!(promises.finish().unwrap_err().0, broken);
+    }
 }

@@ -10,6 +10,7 @@ use crate::load::Load;
 use crate::marks::SIBLINGS;
 use crate::network::Network;
 use crate::nodes::Nodes;
+use crate::promises::Promises;
 use crate::servers::{Build, Servers};
 use crate::support::wait_until;
 use crate::work_dir;
@@ -62,28 +63,44 @@ pub fn one_and_others(round: usize) -> (usize, [usize; 2]) {
 pub struct Run<'a> {
     pub site: &'a mut Site,
     pub load: Arc<Load>,
+    promises: Arc<Promises>,
     began: Instant,
+}
+
+impl Site {
+    /// Ends all faults, starts the missing servers, and waits until each reaches all nodes.
+    pub fn mend(&mut self, build: &Build) {
+        self.network.mend();
+        self.nodes.mend();
+        for server in ALL {
+            if self.servers.running[server].is_none() {
+                self.servers.start(server, build).unwrap_or_else(|log| panic!("{log}"));
+            }
+        }
+        for server in ALL {
+            let servers = &self.servers;
+            let is_whole = || servers.is_ready(server) && servers.metric(server, "ombak_cassandra_nodes") == 3.0;
+            wait_until("a server reaches all nodes", is_whole);
+        }
+    }
 }
 
 impl<'a> Run<'a> {
     /// Starts the load on a whole cluster.
     pub fn new(site: &'a mut Site) -> Run<'a> {
+        let run = Run::without_promises(site);
+        run.promises.start();
+        run
+    }
+
+    /// The same without the clients of [`Promises`], which an earlier release does not keep.
+    pub fn without_promises(site: &'a mut Site) -> Run<'a> {
         let began = Instant::now();
-        site.network.mend();
-        site.nodes.mend();
-        for server in ALL {
-            if site.servers.running[server].is_none() {
-                site.servers.start(server, &Build::Current).unwrap_or_else(|log| panic!("{log}"));
-            }
-        }
-        for server in ALL {
-            let servers = &site.servers;
-            let is_whole = || servers.is_ready(server) && servers.metric(server, "ombak_cassandra_nodes") == 3.0;
-            wait_until("a server reaches all nodes", is_whole);
-        }
+        site.mend(&Build::Current);
         site.histories += 1;
-        let load = Load::start(format!("h{}", site.histories), &ALL.map(Servers::address), CLIENTS);
-        let run = Run { site, load, began };
+        let (name, addresses) = (format!("h{}", site.histories), ALL.map(Servers::address));
+        let promises = Promises::new(&name, &addresses);
+        let run = Run { site, load: Load::start(name, &addresses, CLIENTS), promises, began };
         run.work(&ALL);
         run
     }
@@ -163,6 +180,7 @@ impl<'a> Run<'a> {
         let calls = self.load.finish();
         println!("{} requests in {} s: {}", calls.len(), self.began.elapsed().as_secs(), history::summary(&calls));
         history::check(&calls).unwrap_or_else(|(fault, calls)| panic!("{fault:?}: {calls}"));
+        println!("{}", self.promises.finish().unwrap_or_else(|(broken, details)| panic!("{broken:?}: {details}")));
         let failed = Vec::from_iter(calls.iter().filter(|call| call.outcome != Outcome::Done));
         let failed = Vec::from_iter(failed.into_iter().filter(|call| unharmed.contains(&call.server)));
         assert!(failed.is_empty(), "requests have failed: {failed:?}");
@@ -173,6 +191,7 @@ impl<'a> Run<'a> {
 impl Drop for Run<'_> {
     fn drop(&mut self) {
         self.load.end();
+        self.promises.end();
         if std::thread::panicking() {
             println!("{}", history::summary(&self.calls(&ALL, 0..u64::MAX)));
             // They may be stopped, or have a wrong clock.

@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use crate::dumps::{contents, expect_contents, fill};
 use crate::marks::Shape;
 use crate::network::{Host, NODES, SERVERS};
-use crate::run::{ALL, Run, Site, first_server, one_and_others, rounds};
+use crate::run::{ALL, Run, Site, first_server, one_and_others, rounds, site};
 use crate::servers::Build;
 use crate::support::wait_until;
 
@@ -52,7 +52,7 @@ fn a_node_is_cut_from_the_other_nodes() {
         run.strike(|site| site.network.cut(&[Host::Node(node)], &NODES));
         others.into_iter().for_each(|other| run.site.nodes.wait_until_missed(other, node));
         run.work(&ALL);
-        run.finish(&[]);
+        run.finish(&ALL);
     });
 }
 
@@ -144,7 +144,7 @@ fn a_server_is_killed() {
     });
 }
 
-/// It wakes after its lease has ended, and after a new server could take its identity.
+/// It wakes after its lease has ended, and after a new server has started.
 #[test]
 fn a_server_is_stopped() {
     rounds(|round, site| {
@@ -202,6 +202,27 @@ fn a_clock_is_off_by_2_s() {
     a_clock_is_off(2_000);
 }
 
+#[test]
+fn a_node_stops_syncing_its_commit_log() {
+    const GROUP: &str = "commitlog_sync: group\ncommitlog_sync_group_window: 1ms";
+    const PERIODIC: &str = "commitlog_sync: periodic\ncommitlog_sync_period: 10000ms";
+    let mut site = site();
+    let mut run = Run::new(&mut site);
+    run.site.nodes.reconfigure(2, GROUP, PERIODIC);
+    wait_until("no server is ready", || ALL.iter().all(|server| !run.site.servers.is_ready(*server)));
+    let since = run.load.now();
+    run.wait_for_refusals(&ALL);
+    run.expect_no_writes(&ALL, since);
+    run.retire(0);
+    let log = run.site.servers.start(0, &Build::Current).expect_err("it promises durable writes");
+    assert!(log.contains(&Host::Node(2).address()) && log.contains("commitlog_sync: group"), "{log}");
+    run.start(0, &Build::Relaxed);
+    run.work(&[0]);
+    run.retire(0);
+    run.site.nodes.reconfigure(2, PERIODIC, GROUP);
+    run.finish(&[]);
+}
+
 /// The earlier release creates a keyspace and fills it. Then its servers are replaced one by one, under load.
 #[test]
 fn servers_of_an_earlier_release_are_upgraded() {
@@ -216,7 +237,7 @@ fn servers_of_an_earlier_release_are_upgraded() {
         fill(site.servers.get(0), 5_000);
         let written = contents(site.servers.get(0));
         [1, 2].into_iter().for_each(|server| site.servers.start(server, &earlier).unwrap());
-        let mut run = Run::new(site);
+        let mut run = Run::without_promises(site);
         for server in ALL {
             run.retire(server);
             run.start(server, &Build::Current);

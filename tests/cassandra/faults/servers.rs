@@ -15,6 +15,8 @@ pub enum Build {
     Current,
     /// The current one with a wall clock that [`Servers::set_clock`] moves.
     WithFakeTime,
+    /// The current one with `durability = "relaxed:10000"`.
+    Relaxed,
     Released(PathBuf),
 }
 
@@ -60,6 +62,9 @@ impl Servers {
             let library = succeed(Command::new("faketime").args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]));
             command.env("LD_PRELOAD", library.trim()).env("FAKETIME_TIMESTAMP_FILE", self.path(server, "clock"));
             command.env("FAKETIME_NO_CACHE", "1").env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
+        }
+        if let Build::Relaxed = build {
+            command.env("OMBAK_DURABILITY", "relaxed:10000");
         }
         command.arg("--data-dir").arg(&data_dir).arg("serve").envs([
             ("OMBAK_STORE", "cassandra"),

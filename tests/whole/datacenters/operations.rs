@@ -1,4 +1,4 @@
-//! The procedures in `docs/operating/datacenters.md`, and a mistaken failover with `single`.
+//! The procedures in `docs/operating/datacenters.md`, including a failover with `single`.
 
 use std::time::{Duration, Instant};
 
@@ -83,31 +83,39 @@ fn a_standby_datacenter_starts_its_first_server_during_a_partition() {
 }
 
 #[test]
-fn single_reports_writers_in_both_datacenters() {
-    let expect_conflict = |servers: &Servers, has_conflict: bool| {
-        for (server, place) in servers.addresses.running() {
-            let (code, words) = if has_conflict { (3, "datacenter mode: PROBLEM") } else { (0, "") };
-            eventually(Instant::now(), || status_shows(servers, server, code, words)).unwrap();
-            let metric = Metrics::of(&place).unwrap().find("ombak_cassandra_datacenter_conflict");
-            assert_eq!(metric == Some(1.0), has_conflict, "{metric:?}");
-        }
-    };
+fn with_single_only_a_take_over_moves_the_writing_datacenter() {
     with_datacenters(|| {
         let mut servers = Servers::new("single");
         servers.set("cassandra_datacenters", "single");
+        let expect_refusal = |servers: &mut Servers, server, writing| {
+            let refusal = servers.start(server).unwrap_err().text;
+            assert!(refusal.contains(&format!("only the datacenter {writing} may write")), "{refusal}");
+        };
+        let take_over = |servers: &Servers, server, more: &[&str]| {
+            servers.run(server, &[&["cassandra", "take-over"], more].concat())
+        };
         servers.start(0).unwrap();
-        let refusal = servers.start(1).unwrap_err().text;
-        assert!(refusal.contains("east"), "{refusal}");
-        expect_conflict(&servers, false);
+        expect_refusal(&mut servers, 1, "east");
+        assert!(take_over(&servers, 1, &[]).unwrap_err().text.contains("east"));
 
         wan::partition();
-        // The west's copy of the east's lease expires.
-        eventually(Instant::now(), || servers.start(1)).unwrap();
+        expect_refusal(&mut servers, 1, "east");
+        assert!(take_over(&servers, 1, &[]).unwrap_err().text.contains("--accept-loss"));
+        eventually(Instant::now(), || take_over(&servers, 1, &["--accept-loss"])).unwrap();
+        servers.start(1).unwrap();
         wan::heal();
-        expect_conflict(&servers, true);
+        eventually(Instant::now(), || status_shows(&servers, 0, 3, "another datacenter has taken over")).unwrap();
+        let east = servers.addresses.of(0).unwrap();
+        assert_eq!(Metrics::of(&east).unwrap().find("ombak_cassandra_datacenter_conflict"), Some(1.0));
+        let put = Http::open(&east).unwrap().call("PUT", "/v1/types/default/buckets/b/keys/k", JSON, br#"{"value":"v"}"#).unwrap();
+        assert_eq!(put.status, 503);
 
-        servers.end(0, End::Stop).unwrap();
-        expect_conflict(&servers, false);
+        // A planned move back needs no option, and an idle datacenter does not lose its role.
+        [0, 1].into_iter().for_each(|server| servers.end(server, End::Stop).unwrap());
+        expect_refusal(&mut servers, 0, "west");
+        take_over(&servers, 0, &[]).unwrap();
+        servers.start(0).unwrap();
+        expect_refusal(&mut servers, 1, "east");
     });
 }
 

@@ -95,7 +95,12 @@ impl Api for RiakApi {
         if answered.is_err() {
             ask.exchange.skip_body().await;
         }
-        answered
+        match answered {
+            Err(HttpRefusal::Engine(error)) if self.engine.is_local_failure(&error) && !ask.receipt.is_applied() => {
+                Self::turn_away(ask.exchange.head).ok_or(HttpRefusal::Engine(error))
+            }
+            answered => answered,
+        }
     }
 
     fn spellings(response: &Response) -> Spellings {

@@ -112,8 +112,8 @@ pub enum ClientError {
         /// What the system said.
         cause: io::Error,
     },
-    /// The server closed the connection without a reply. It does so after some errors, and while it is a standby.
-    #[error("the server at {address} closed the connection instead of replying")]
+    /// The server closed the connection without a reply. It does so after some errors, and while it cannot serve.
+    #[error("the server at {address} closed the connection instead of replying: check its status and its log")]
     Closed { address: String },
     /// The TLS handshake with the server failed.
     #[error("{address}: {cause}")]

@@ -41,6 +41,8 @@ pub(crate) enum Response {
     /// A `DtUpdateResp` without fields.
     Updated,
     LastReply(Reply),
+    /// The connection closes instead of sending this error, so that the client tries another server.
+    TurnedAway(Reply),
     Stream(Replies),
     Handshake(Reply),
 }
@@ -58,7 +60,7 @@ impl Service {
     pub async fn answer(&self, state: &mut ClientState, code: u8, payload: &Bytes) -> Answer {
         let mut receipt = Receipt::default();
         match self.respond(state, code, payload, &mut receipt).await {
-            Response::Reply(reply) => Answer::Reply(reply, receipt),
+            Response::Reply(reply) | Response::TurnedAway(reply) => Answer::Reply(reply, receipt),
             Response::Updated => Answer::Reply(Reply::DtUpdate(Box::default()), receipt),
             Response::LastReply(reply) => Answer::LastReply(reply, receipt),
             Response::Stream(replies) => Answer::Stream(replies),
@@ -85,6 +87,11 @@ impl Service {
             Ok(PbcOutcome::Updated) => Response::Updated,
             Ok(PbcOutcome::Stream(stream)) => Response::Stream(stream.begin(raw_request())),
             Ok(PbcOutcome::Handshake(reply)) => Response::Handshake(reply),
+            Err(PbcRefusal::Engine(error)) if self.turns_away(state, &error) && !receipt.is_applied() => {
+                let refusal = error.into();
+                raw_request().log(&refusal);
+                Response::TurnedAway(error::reply(&refusal))
+            }
             Err(refusal) => refuse(&raw_request(), refusal, receipt),
         }
     }

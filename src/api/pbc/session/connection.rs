@@ -297,6 +297,7 @@ impl<S: Stream> Connection<S> {
             Response::Reply(reply) => (reply, None),
             Response::Updated => (Reply::Value(EncodedReply::whole(Code::DtUpdateResp, Bytes::new())), None),
             Response::LastReply(reply) => (reply, Some(End::Refused)),
+            Response::TurnedAway(_) => return Ok(Some(End::Refused)),
             // Bytes that were sent in plain text must not count as sent over TLS.
             Response::Handshake(_) if self.has_unread().await => return Ok(Some(End::Refused)),
             Response::Handshake(reply) => (reply, Some(End::Handshake)),

@@ -41,7 +41,7 @@ use crate::support::telemetry::task;
 
 pub(crate) use self::job::Target;
 pub(crate) use self::names::{KEY_LINE_BYTES_MAX, object_text, parse_line};
-pub(crate) use self::plan::{Access, Event, LISTINGS_DEFAULT, Mode, Plan, Tls};
+pub(crate) use self::plan::{Access, Event, Mode, Plan, Tls};
 use crate::backup::spool::Spool;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);

@@ -30,11 +30,10 @@ pub(crate) struct Plan {
     pub(crate) is_same_source: bool,
 }
 
-pub(crate) const LISTINGS_DEFAULT: u8 = 3;
-
 impl Plan {
     pub(super) fn listings(&self) -> u8 {
-        self.listings.unwrap_or(LISTINGS_DEFAULT).clamp(1, LISTINGS_MAX)
+        // Ten listings miss a key that one of three replicas lacks about once in 59,000 times.
+        self.listings.unwrap_or(if matches!(self.mode, Mode::Verify) { 10 } else { 3 }).clamp(1, LISTINGS_MAX)
     }
 }
 

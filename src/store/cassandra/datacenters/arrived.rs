@@ -34,6 +34,10 @@ pub(in crate::store::cassandra) struct Arrived {
 }
 
 impl Arrived {
+    pub(in crate::store::cassandra) fn is_local(&self, actor: ActorId) -> bool {
+        self.local_actors.contains(&actor)
+    }
+
     /// Whether a write has arrived together with its name and its index entries.
     pub(in crate::store::cassandra) fn is_caught_up(&self, dot: Dot) -> bool {
         dot.time <= self.position || self.local_actors.contains(&dot.actor)

@@ -1,7 +1,5 @@
 //! Offers the state of the other datacenters to the engine.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tokio::time::sleep;
@@ -15,7 +13,7 @@ use crate::domain::key::ObjectName;
 use crate::domain::selection::Selection;
 use crate::store::cassandra::clock::later;
 use crate::store::cassandra::database::Consistency;
-use crate::store::cassandra::requests::{READ_TIME, in_doubt};
+use crate::store::cassandra::requests::in_doubt;
 use crate::store::cassandra::write_copies::{Copies, Subscription};
 use crate::store::cassandra::{CassandraStore, time_to_read};
 use crate::store::{DatacenterStatus, Demand, OtherDatacenters, PreparedClaim, Replication, StoreFuture};
@@ -88,15 +86,6 @@ impl OtherDatacenters for CassandraStore {
                 Box::new(PendingReplication { store: self, name, demand, subscription }) as Box<dyn Replication + 'a>
             ))
         })
-    }
-
-    fn is_in_doubt(&self, name: &ObjectName) -> bool {
-        self.writer.doubts.contains(name)
-    }
-
-    fn resolve_doubt<'a>(&'a self, name: &'a ObjectName, timeout: Duration) -> StoreFuture<'a, ()> {
-        let effort = self.reader.requests.quorum_within(if timeout.is_zero() { READ_TIME } else { timeout });
-        Box::pin(self.writer.doubts.settle(name, &self.reader, effort))
     }
 
     fn replicate<'a>(&'a self, name: &'a ObjectName, demand: Demand) -> StoreFuture<'a, ()> {

@@ -12,7 +12,8 @@ use crate::store::cassandra::reads::PAGE_CHUNKS;
 use crate::store::cassandra::requests::{Effort, Stream};
 use crate::store::cassandra::sections::CONTENT;
 use crate::store::cassandra::write_copies::Copies;
-use crate::store::cassandra::writes::{PIECES_TOGETHER, Writer};
+use crate::store::cassandra::writer::Writer;
+use crate::store::cassandra::writes::PIECES_TOGETHER;
 use crate::store::cassandra::{entries, rows};
 use crate::support::receipt::StoreError;
 

@@ -18,7 +18,7 @@ use scylla::policies::speculative_execution::SimpleSpeculativeExecutionPolicy;
 use thiserror::Error;
 use tokio::time::{sleep, timeout};
 
-use super::slow_nodes::SlowNodesLast;
+use super::health::Health;
 use crate::store::cassandra::database::DatabaseError;
 use crate::support::telemetry::task::{self, AbortOnDropHandle};
 
@@ -60,6 +60,10 @@ pub struct ClusterOptions {
     /// The settings that all servers of the cluster share: see
     /// [`CassandraOptions::settings`](crate::store::cassandra::CassandraOptions::settings).
     pub settings: Vec<(&'static str, u64)>,
+    /// Whether each node must sync a write before it acknowledges the write.
+    pub needs_sync: bool,
+    /// If no node serves a request for this long, requests fail at once.
+    pub silence_max: Duration,
 }
 
 /// Which datacenters have servers that write.
@@ -81,6 +85,18 @@ pub enum SessionError {
     Connect {
         /// The error of the last node.
         reason: String,
+    },
+    /// The cluster's state or settings do not allow this server or command.
+    #[error("{0}")]
+    Unfit(String),
+    /// A setting that all servers share has another value in the keyspace.
+    #[error("{message}")]
+    Differs {
+        /// The setting's key in the configuration.
+        key: &'static str,
+        message: String,
+        /// The shared keys with their stored values.
+        stored: Vec<(&'static str, String)>,
     },
     /// A statement does not fit the tables.
     #[error("cannot prepare the CQL statements")]
@@ -115,18 +131,20 @@ impl From<NewSessionError> for SessionError {
 /// The driver's session, with the tasks that a server needs beside it.
 pub(in crate::store::cassandra) struct Connection {
     pub(in crate::store::cassandra) session: Arc<Session>,
+    pub(in crate::store::cassandra) health: Arc<Health>,
     _tasks: [AbortOnDropHandle<()>; 2],
 }
 
 impl Connection {
     pub(in crate::store::cassandra) async fn open(options: &ClusterOptions) -> Result<Self, SessionError> {
-        let nodes = SlowNodesLast::new(nodes_of(options));
-        let session = Arc::new(connect_to(nodes.clone(), host_filter(options), options).await?);
+        let health = Health::new(nodes_of(options));
+        let session = Arc::new(connect_to(health.clone(), host_filter(options), options).await?);
+        let place = (options.datacenter.clone(), options.keyspace.clone());
         let tasks = [
-            task::spawn("the slow node detector", nodes.watch(session.clone(), options.datacenter.clone())),
+            task::spawn("the probes of the nodes", health.clone().watch(session.clone(), place, options.silence_max)),
             task::spawn("the driver's timer task", keep_earlier_timer()),
         ];
-        Ok(Self { session, _tasks: tasks.map(AbortOnDropHandle::new) })
+        Ok(Self { session, health, _tasks: tasks.map(AbortOnDropHandle::new) })
     }
 }
 

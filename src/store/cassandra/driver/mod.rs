@@ -3,7 +3,7 @@
 pub(super) mod admin_statements;
 pub(super) mod connection;
 pub(super) mod errors;
-pub(super) mod slow_nodes;
+pub(super) mod health;
 pub(super) mod spurious_wakeups;
 pub(super) mod transactions;
 pub(super) mod values;

@@ -16,6 +16,8 @@ use crate::store::cassandra::database::DatabaseError;
 
 /// The timeout of lightweight transactions. They take several round trips among the replicas.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(3);
+/// A request waits for a claim, so a failed node must not hold it up for long. Claims are safe to repeat.
+const CLAIM_TIMEOUT: Duration = Duration::from_millis(800);
 /// A node's clock is of no use if the answer takes longer.
 const CLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -66,6 +68,7 @@ pub(in crate::store::cassandra) struct Decisions {
     pub(in crate::store::cassandra) read_setting: PreparedStatement,
     pub(in crate::store::cassandra) make_setting: PreparedStatement,
     pub(in crate::store::cassandra) claim: PreparedStatement,
+    pub(in crate::store::cassandra) renew_claim: PreparedStatement,
     pub(in crate::store::cassandra) read_claim: PreparedStatement,
     pub(in crate::store::cassandra) give_up: PreparedStatement,
 }
@@ -79,9 +82,10 @@ impl Decisions {
         let prepare = async |text: &str, is_read: bool| {
             // Leases are decided within a datacenter, because each datacenter has its own.
             let (level, serial) = levels(if text.contains(" ks.leases ") { Datacenters::Single } else { datacenters });
+            let is_brief = text.contains(" ks.claims ") && datacenters == Datacenters::Single;
             let text = text.replace(" ks.", &format!(" {keyspace}."));
             let mut statement = session.prepare(text).await?;
-            statement.set_request_timeout(Some(DECISION_TIMEOUT));
+            statement.set_request_timeout(Some(if is_brief { CLAIM_TIMEOUT } else { DECISION_TIMEOUT }));
             statement.set_serial_consistency(Some(serial));
             // A read at this level completes transactions that were interrupted.
             statement.set_consistency(match serial {
@@ -127,6 +131,7 @@ impl Decisions {
             read_setting,
             make_setting: changed("INSERT INTO ks.settings (name, value) VALUES (?, ?) IF NOT EXISTS").await?,
             claim: changed("INSERT INTO ks.claims (id, holder) VALUES (?, ?) IF NOT EXISTS USING TTL ?").await?,
+            renew_claim: changed("UPDATE ks.claims USING TTL ? SET holder = ? WHERE id = ? IF holder = ?").await?,
             read_claim,
             give_up: changed("DELETE FROM ks.claims WHERE id = ? IF holder = ?").await?,
         })

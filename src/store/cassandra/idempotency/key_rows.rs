@@ -8,7 +8,7 @@ use crate::domain::feed::take_name;
 use crate::domain::idempotency::{KeyId, UsedKey};
 use crate::store::cassandra::database::{Change, Mutation, Part, Partition, Row, RowKey, Slice, Table};
 use crate::store::cassandra::rows::own_partition;
-use crate::store::cassandra::sections::{KEYS, PROOFS};
+use crate::store::cassandra::sections::{DECISIONS, KEYS, PROOFS};
 use crate::support::receipt::StoreError;
 
 pub(in crate::store::cassandra) const SHARDS: u8 = 64;
@@ -45,6 +45,8 @@ pub(in crate::store::cassandra) struct Proof {
     pub(in crate::store::cassandra) slot: i64,
     /// Identifies the datacenter of the attempt, if several write independently. Release 0.4.0 does not record it.
     pub(in crate::store::cassandra) datacenter: Option<u64>,
+    /// Whether the attempt has a [decision](super::decision). The previous release writes without one.
+    pub(in crate::store::cassandra) has_decision: bool,
 }
 
 impl Proof {
@@ -80,6 +82,13 @@ fn blob(parts: &[&[u8]]) -> Part {
 }
 
 impl KeyRow {
+    /// The row of the attempt's decision. It is in the partition of this row.
+    pub(super) fn decision_row(&self) -> (Partition, RowKey) {
+        let attempt = blob(&[&self.key.id, &self.holder.to_be_bytes()]);
+        let row = vec![Part::Number(DECISIONS), Part::Number(self.begun.0.cast_signed()), attempt];
+        (partition(hour_of(self.begun), self.key.id[0]), row)
+    }
+
     pub(in crate::store::cassandra) fn mutation(&self) -> Mutation {
         let UsedKey { id, fingerprint, time } = self.key;
         let state = match self.state {
@@ -90,7 +99,7 @@ impl KeyRow {
         let mut value = vec![state];
         value.put_u64(fingerprint);
         value.put_u64(time.0);
-        if let State::Begun(Proof { object, slot, datacenter }) = &self.state {
+        if let State::Begun(Proof { object, slot, datacenter, has_decision }) = &self.state {
             value.put_i64(*slot);
             for part in &object.key {
                 let Part::Blob(name) = part else { continue };
@@ -98,6 +107,7 @@ impl KeyRow {
                 value.put_slice(name);
             }
             value.extend(datacenter.iter().flat_map(|id| id.to_be_bytes()));
+            value.extend(has_decision.then_some(1));
         }
         let mut row = rows_of(&id).prefix;
         row.push(blob(&[&id, &self.holder.to_be_bytes()]));
@@ -121,7 +131,8 @@ impl KeyRow {
                 let slot = value.try_get_i64().ok()?;
                 let key = (0..3).map(|_| take_name(&mut value).map(Part::Blob)).collect::<Option<_>>()?;
                 let datacenter = value.try_get_u64().ok();
-                State::Begun(Proof { object: Partition { table: Table::Objects, key }, slot, datacenter })
+                let object = Partition { table: Table::Objects, key };
+                State::Begun(Proof { object, slot, datacenter, has_decision: !value.is_empty() })
             }
             WITHDRAWN => State::Withdrawn,
             USED => State::Used,

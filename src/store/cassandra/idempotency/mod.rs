@@ -1,6 +1,7 @@
 //! The idempotency keys that all servers share.
 
-pub(super) mod doubts;
+mod decision;
 pub(super) mod key_rows;
 pub(super) mod key_table;
+pub(super) mod reservation;
 mod used_keys;

@@ -1,6 +1,7 @@
 //! Offers the [table of idempotency keys](super::key_table) to the engine.
 
-use super::key_table::{RemoteReads, Reservation, TIMED_OUT};
+use super::key_table::TIMED_OUT;
+use super::reservation::{RemoteReads, Reservation};
 use crate::domain::idempotency::UsedKey;
 use crate::domain::refusal::FinalRefusal;
 use crate::domain::selection::Selection;
@@ -15,16 +16,13 @@ impl UsedKeys for CassandraStore {
     fn reserve<'a: 'b, 'b>(
         &'a self,
         write: KeyedWrite<'a>,
-        mut limits: KeyLimits,
+        limits: KeyLimits,
         demand: Demand,
         _: &'b mut Receipt,
     ) -> StoreFuture<'b, Reserved<'a>> {
         Box::pin(async move {
             self.check_open()?;
             self.check_time()?;
-            if self.writer.doubts.are_too_many() {
-                limits.keys_max = 0;
-            }
             let effort = self.reader.requests.quorum_within(time_to_read(demand));
             let is_global = demand.is_conditional && self.options.claims;
             let remote_reads = if is_global { RemoteReads::Always } else { RemoteReads::IfInDoubt };
@@ -46,7 +44,6 @@ impl UsedKeys for CassandraStore {
             let margin = self.options.clock_skew_max + wall_clock::unconfirmed_lead();
             let horizon = self.keys.horizon(limits.retention + margin);
             self.check_time()?;
-            self.writer.doubts.forget_before(horizon);
             self.keys.forget_before(horizon).await
         })
     }

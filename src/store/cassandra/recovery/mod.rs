@@ -29,7 +29,7 @@ use super::datacenters::{Datacenters, catch_up};
 use super::requests::{Effort, READ_TIME, Requests, Stream};
 use super::rows;
 use super::sections::SERVERS;
-use super::writes::Writer;
+use super::writer::Writer;
 use crate::domain::dot::Time;
 use crate::store::shared::VisitName;
 use crate::store::{Recovery, ResolveRace, StoreFuture};

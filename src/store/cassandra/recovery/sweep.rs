@@ -13,7 +13,7 @@ use crate::store::cassandra::clock::later;
 use crate::store::cassandra::database::{Consistency, Mutation, Partition, Row, Slice, Table};
 use crate::store::cassandra::requests::{Effort, Merged, Stream};
 use crate::store::cassandra::rows::StoredSibling;
-use crate::store::cassandra::writes::Writer;
+use crate::store::cassandra::writer::Writer;
 use crate::store::cassandra::{entries, milestones, names};
 use crate::store::pacing::Pacer;
 use crate::support::join::join_all;

@@ -132,7 +132,7 @@ impl ServerLink {
     /// Sends a write like the driver. If the connection breaks, it tries a second node, and returns that one's error.
     async fn send(&self, mutation: &Mutation, patience: Duration) -> Result<(), DatabaseError> {
         let cluster = &self.cluster;
-        let Network::Rough(weather) = cluster.network else {
+        let Network::Rough(weather) = cluster.network() else {
             return cluster.write(self.server, mutation, patience).await;
         };
         if let Some((_, error)) = self.outage.lock().unwrap().clone().filter(|(end, _)| Instant::now() < *end) {
@@ -199,7 +199,9 @@ fn without_tickets(mut mutation: Mutation) -> Mutation {
         if let Change::Put { row, columns: [Some(head), _], .. } = change
             && row[0] == Part::Number(0)
         {
-            head.truncate(head.len() - 16);
+            // The ticket follows the version, the number of rows and a context.
+            let context = 2 + head[1..].iter().take_while(|byte| **byte >= 0x80).count();
+            head.truncate(context + 1 + 16 * usize::from(head[context]));
         }
     }
     mutation
@@ -213,7 +215,8 @@ impl Database for ServerLink {
             self.reading.fetch_sub(1, Ordering::Relaxed);
             let traffic = &mut self.traffic.lock().unwrap();
             traffic.reads_at_once_max = traffic.reads_at_once_max.max(at_once);
-            let page = page.inspect_err(|_| traffic.reads_failed += 1)?;
+            let page =
+                page.inspect_err(|error| traffic.reads_failed += usize::from(*error != DatabaseError::NO_NODE))?;
             traffic.requests += 1;
             traffic.rows_read += page.rows.len();
             traffic.bytes_read += bytes_of(&page.rows);
@@ -267,16 +270,18 @@ impl Database for ServerLink {
         Box::pin(async { self.pass(Call::Scan).map(|()| bucket_types) })
     }
 
-    fn claim<'a>(&'a self, claimed: &'a Bytes, holder: u128) -> Answer<'a, bool> {
-        Box::pin(self.cluster.decide(move |state| *state.claims.entry(claimed.clone()).or_insert(holder) == holder))
+    fn claim<'a>(&'a self, claimed: &'a Bytes, holder: u128, lifetime: Duration, renews: bool) -> Answer<'a, bool> {
+        Box::pin(
+            self.when_awake(self.cluster.decide(move |state| state.claims.claim(claimed, holder, lifetime, renews))),
+        )
+    }
+
+    fn appears_claimed<'a>(&'a self, claimed: &'a Bytes) -> Answer<'a, bool> {
+        Box::pin(self.when_awake(self.cluster.decide(move |state| state.claims.has(claimed))))
     }
 
     fn give_up<'a>(&'a self, claimed: &'a Bytes, holder: u128) -> Answer<'a, ()> {
-        Box::pin(self.cluster.decide(move |state| {
-            if state.claims.get(claimed) == Some(&holder) {
-                state.claims.remove(claimed);
-            }
-        }))
+        Box::pin(self.when_awake(self.cluster.decide(move |state| state.claims.give_up(claimed, holder))))
     }
 
     fn clocks(&self) -> Answer<'_, Vec<ClockReading>> {

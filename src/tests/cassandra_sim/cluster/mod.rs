@@ -23,7 +23,7 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, timeout};
 
 pub use self::link::{Call, ServerLink, Traffic};
-use super::data::{Data, Place, Records, bytes_of, ends};
+use super::data::{Claims, Data, Place, Records, bytes_of, ends, ends_of};
 
 pub const REPLICAS: usize = 3;
 /// The greatest write, and so the greatest repair of a page.
@@ -82,7 +82,7 @@ type Waiting = (usize, usize, Message, oneshot::Sender<()>);
 pub type Held = fn(usize, usize, Message) -> bool;
 
 pub struct Cluster {
-    network: Network,
+    network: Mutex<Network>,
     state: Mutex<State>,
 }
 
@@ -96,7 +96,7 @@ struct State {
     bookmarks: Vec<Place>,
     slots: BTreeMap<u32, Slot>,
     records: Records,
-    claims: BTreeMap<Bytes, u128>,
+    claims: Claims,
     /// The messages that the test holds, and which later ones it will hold.
     waiting: Vec<Waiting>,
     held: Held,
@@ -125,16 +125,31 @@ impl Cluster {
             bookmarks: Vec::new(),
             slots: BTreeMap::new(),
             records: Records::default(),
-            claims: BTreeMap::new(),
+            claims: Claims::default(),
             waiting: Vec::new(),
             held: |_, _, _| false,
             asked: vec![0, 1],
         };
-        Arc::new(Self { network, state: Mutex::new(state) })
+        Arc::new(Self { network: Mutex::new(network), state: Mutex::new(state) })
+    }
+
+    fn network(&self) -> Network {
+        *self.network.lock().unwrap()
+    }
+
+    /// Repairs all replicas, and then changes the network.
+    pub fn switch_to(&self, network: Network) {
+        self.repair();
+        *self.network.lock().unwrap() = network;
+    }
+
+    /// Makes a replica unreachable for some time.
+    pub fn take_away(&self, replica: usize, time: Duration) {
+        self.state().outages[replica] = Some((Instant::now(), Instant::now() + time));
     }
 
     pub fn is_by_hand(&self) -> bool {
-        matches!(self.network, Network::ByHand)
+        matches!(self.network(), Network::ByHand)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -293,7 +308,7 @@ impl Cluster {
 
     /// Waits until a message arrives. Returns whether it does.
     async fn travel(&self, server: usize, replica: usize, message: Message) -> bool {
-        match self.network {
+        match self.network() {
             Network::Calm => true,
             Network::Rough(weather) => {
                 if self.chance(weather.loss) {
@@ -319,7 +334,7 @@ impl Cluster {
 
     /// Brings an answer back to the server.
     async fn return_answer(&self) -> bool {
-        if let Network::Rough(_) = self.network {
+        if let Network::Rough(_) = self.network() {
             if self.chance(0.02) {
                 return false;
             }
@@ -334,7 +349,7 @@ impl Cluster {
         let is_there = self.travel(server, replica, message).await;
         if !is_there {
             let has_hint =
-                matches!((self.network, message), (Network::Rough(_), Message::Write(_))) && self.chance(0.5);
+                matches!((self.network(), message), (Network::Rough(_), Message::Write(_))) && self.chance(0.5);
             if has_hint {
                 sleep(Duration::from_millis(200 + self.below(2_800))).await;
                 take(&mut self.state());
@@ -357,7 +372,7 @@ impl Cluster {
             let data = state.replicas[replica].entry(mutation.partition.clone()).or_default();
             mutation.changes.iter().for_each(|change| data.apply(change, parts));
         };
-        let (wanted, patience) = match self.network {
+        let (wanted, patience) = match self.network() {
             Network::Calm => {
                 // Reads use the first one.
                 take(&mut self.state(), 0, mutation);
@@ -374,7 +389,7 @@ impl Cluster {
                 if cluster.take_in(server, replica, message, take).await {
                     let _ = told.send(()).await;
                 }
-                if matches!(cluster.network, Network::Rough(_)) && cluster.chance(0.02) {
+                if matches!(cluster.network(), Network::Rough(_)) && cluster.chance(0.02) {
                     // This is a duplicate that arrives late.
                     sleep(Duration::from_millis(cluster.below(1_000))).await;
                     take(&mut cluster.state());
@@ -402,17 +417,22 @@ impl Cluster {
         level: Consistency,
         patience: Duration,
     ) -> Result<Page, DatabaseError> {
-        let (mut from, to) = ends(&query.rows);
+        let (mut from, to) = ends_of(&query);
+        let has_outage =
+            || matches!(self.network(), Network::ByHand) || (0..REPLICAS).any(|replica| self.is_away(replica));
+        if level == Consistency::AllIfHealthy && has_outage() {
+            return Err(DatabaseError::NO_NODE);
+        }
         if let Some(Bookmark(after)) = &query.after {
             let number = u64::from_be_bytes(after[..].try_into().unwrap());
             from = self.state().bookmarks[usize::try_from(number).unwrap()].clone();
         }
-        let (asked, repairs, patience) = match self.network {
+        let (asked, repairs, patience) = match self.network() {
             Network::Calm => (vec![0], false, patience),
             Network::Rough(weather) => {
                 let mut all: Vec<usize> = (0..REPLICAS).collect();
                 self.state().random.shuffle(&mut all);
-                all.truncate(weather.read_quorum);
+                all.truncate(if level >= Consistency::All { REPLICAS } else { weather.read_quorum });
                 (all, weather.repairs, patience.min(weather.timeout))
             }
             Network::ByHand if level == Consistency::All => ((0..REPLICAS).collect(), true, patience),
@@ -420,7 +440,7 @@ impl Cluster {
         };
         let wanted = asked.len();
         // A page may have fewer rows than allowed.
-        let is_short = matches!(self.network, Network::Rough(_)) && self.chance(0.1);
+        let is_short = matches!(self.network(), Network::Rough(_)) && self.chance(0.1);
         let page_rows_max = if is_short { 1 + self.below(3) as usize } else { query.page_rows_max };
         let reading = async {
             let answers = asked.iter().map(async |&replica| {
@@ -429,7 +449,7 @@ impl Cluster {
                 }
                 let answer = match self.state().replicas[replica].get(&query.partition) {
                     Some(data) if query.among.is_empty() => data.view(&from, &to, page_rows_max),
-                    Some(data) => data.view_among(&query.rows.prefix, &query.among).map(|view| (view, to.clone())),
+                    Some(data) => data.view_among(&query).map(|view| (view, to.clone())),
                     None => Some((Data::default(), to.clone())),
                 };
                 if self.return_answer().await { answer } else { std::future::pending().await }
@@ -468,7 +488,7 @@ impl Cluster {
         let missing = asked.iter().zip(views).map(|(&replica, view)| (replica, merged.missing_from(view)));
         let mut repairs: Vec<(usize, Data)> = missing.filter(|(_, missing)| !missing.is_empty()).collect();
         let wanted = repairs.len();
-        if wanted > 0 && matches!(self.network, Network::Rough(_)) && self.chance(0.3) {
+        if wanted > 0 && matches!(self.network(), Network::Rough(_)) && self.chance(0.3) {
             let mut all = Data::default();
             repairs.iter().for_each(|(_, missing)| all.merge(missing));
             repairs.extend((0..REPLICAS).find(|replica| !asked.contains(replica)).map(|replica| (replica, all)));
@@ -487,7 +507,7 @@ impl Cluster {
 
     /// Runs a lightweight transaction. If the answer is lost, the server does not know the outcome.
     async fn decide<T>(&self, decide: impl FnOnce(&mut State) -> T) -> Result<T, DatabaseError> {
-        let Network::Rough(weather) = self.network else { return Ok(decide(&mut self.state())) };
+        let Network::Rough(weather) = self.network() else { return Ok(decide(&mut self.state())) };
         let lost = || DatabaseError::Broken { reason: "lost".into() };
         sleep(self.delay()).await;
         if self.chance(weather.loss / 2.0) {
@@ -532,7 +552,7 @@ impl Database for Peek {
             if let Some(data) = state.replicas[replica].get(&query.partition) {
                 merged.merge(&match query.among.is_empty() {
                     true => data.view(&from, &to, usize::MAX).unwrap().0,
-                    false => data.view_among(&query.rows.prefix, &query.among).unwrap(),
+                    false => data.view_among(&query).unwrap(),
                 });
             }
         }
@@ -560,7 +580,7 @@ impl Database for Peek {
         unreachable!("it reads one object and its entries")
     }
 
-    fn claim<'a>(&'a self, _: &'a Bytes, _: u128) -> Answer<'a, bool> {
+    fn claim<'a>(&'a self, _: &'a Bytes, _: u128, _: Duration, _: bool) -> Answer<'a, bool> {
         unreachable!("it changes nothing")
     }
 

@@ -84,7 +84,12 @@ async fn a_conditional_update_does_not_survive_an_expiry_on_a_server_whose_clock
             sleep(Duration::from_millis(lag_ms)).await;
             post(&behind, &key, touch.clone()).await
         };
-        assert_eq!(tokio::join!(post(&ahead, &key, request.clone()), late_touch).0, *status, "{key}");
+        let (mut answer, _) = tokio::join!(post(&ahead, &key, request.clone()), late_touch);
+        if answer == 503 {
+            // The other request has kept the lock for a whole write deadline, which is only a second here.
+            answer = post(&ahead, &key, request.clone()).await;
+        }
+        assert_eq!(answer, *status, "{key}");
         assert_eq!(ahead.get(&Maps.key(&key)).await.status, 404);
     }
 }

@@ -169,13 +169,14 @@ async fn a_retry_counts_once_in_a_datacenter_that_has_caught_up() {
     for item in 2..8 {
         assert_eq!(try_add(&east, Counters, &item.to_string(), item).await.body["code"], "uncertain");
     }
-    east.link.controls().timeouts = Timeouts::None;
     network.heal(Hints::LOST);
     sleep(CAUGHT_UP_AFTER).await;
 
     network.partition();
     add(&west, Counters, "1", 1).await;
     assert_eq!(try_add(&west, Counters, "2", 2).await.body["code"], "uncertain", "only East can know the outcome");
+    // West must finish the writes of East.
+    east.link.ended.cancel();
     network.heal(Hints::LOST);
     sleep(NOTICED_AFTER).await;
     for item in 1..8 {

@@ -8,13 +8,12 @@ use crate::store::cassandra::database::{
     Slot, Table, Topology,
 };
 use bytes::Bytes;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::network::{NAMES, Network, Side, State, TIMED_OUT, Update};
 use crate::tests::cassandra_sim::cluster::is_progress;
 
-const CLAIM_TTL: Duration = Duration::from_secs(30);
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Which writes time out. Half of them are applied anyway.
@@ -136,6 +135,9 @@ impl Link {
 
 impl Database for Link {
     fn read(&self, query: Query, consistency: Consistency, timeout: Duration) -> Answer<'_, Page> {
+        if consistency == Consistency::AllIfHealthy {
+            return Box::pin(async { Err(DatabaseError::NO_NODE) });
+        }
         let replicas = if consistency == Consistency::All { Replicas::EachQuorum } else { Replicas::AllLocal };
         self.read_from(query, replicas, timeout)
     }
@@ -183,17 +185,12 @@ impl Database for Link {
         self.locally(|state| state.bucket_types.iter().cloned().chain(["default".into()]).collect())
     }
 
-    fn claim<'a>(&'a self, claimed: &'a Bytes, holder: u128) -> Answer<'a, bool> {
-        self.everywhere(TRANSACTION_TIMEOUT, move |state, _| {
-            state.claims.retain(|_, (_, expiry)| Instant::now() < *expiry);
-            state.claims.entry(claimed.clone()).or_insert((holder, Instant::now() + CLAIM_TTL)).0 == holder
-        })
+    fn claim<'a>(&'a self, claimed: &'a Bytes, holder: u128, lifetime: Duration, renews: bool) -> Answer<'a, bool> {
+        self.everywhere(TRANSACTION_TIMEOUT, move |state, _| state.claims.claim(claimed, holder, lifetime, renews))
     }
 
     fn give_up<'a>(&'a self, claimed: &'a Bytes, holder: u128) -> Answer<'a, ()> {
-        self.everywhere(TRANSACTION_TIMEOUT, move |state, _| {
-            state.claims.retain(|id, claim| (id, claim.0) != (claimed, holder))
-        })
+        self.everywhere(TRANSACTION_TIMEOUT, move |state, _| state.claims.give_up(claimed, holder))
     }
 
     fn clocks(&self) -> Answer<'_, Vec<ClockReading>> {

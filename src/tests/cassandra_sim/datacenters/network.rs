@@ -3,7 +3,7 @@
 //! Each datacenter has one copy of the data, which stands for its local quorum. The simulator in `cluster` covers
 //! differences between the replicas of one datacenter.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 
 use crate::tests::cassandra_sim::cluster::key_parts;
-use crate::tests::cassandra_sim::data::{Data, Place, Records, ends};
+use crate::tests::cassandra_sim::data::{Claims, Data, Place, Records, ends_of};
 
 pub type Side = usize;
 pub const EAST: Side = 0;
@@ -73,8 +73,7 @@ pub struct State {
     /// Only transactions across both datacenters change records, bucket types and claims.
     pub records: Records,
     pub bucket_types: BTreeSet<Bytes>,
-    /// The holder of each claim, and its expiry time.
-    pub claims: HashMap<Bytes, (u128, Instant)>,
+    pub claims: Claims,
     /// Whether West has been removed from the keyspace's replication settings.
     pub is_west_retired: bool,
     /// Whether local requests take time, and some writes reach the other datacenter late even without a partition.
@@ -99,7 +98,7 @@ pub struct State {
 impl State {
     /// Reads a page from some datacenters. Read repair copies only the rows and deletions within that page.
     pub fn read(&mut self, sides: &[Side], query: &Query) -> Page {
-        let (mut from, to) = ends(&query.rows);
+        let (mut from, to) = ends_of(query);
         if let Some(Bookmark(after)) = &query.after {
             from = self.bookmarks[usize::from_be_bytes(after[..].try_into().unwrap())].clone();
         }
@@ -107,7 +106,7 @@ impl State {
             let data = self.replicas[*side].partitions.get(&query.partition)?;
             Some(match query.among.is_empty() {
                 true => data.view(&from, &to, query.page_rows_max).unwrap(),
-                false => (data.view_among(&query.rows.prefix, &query.among).unwrap(), to.clone()),
+                false => (data.view_among(query).unwrap(), to.clone()),
             })
         };
         let mut views: Vec<_> = sides.iter().map(view).collect();

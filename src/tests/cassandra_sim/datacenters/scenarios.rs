@@ -258,7 +258,7 @@ async fn requests_without_a_topology_send_no_additional_statements() {
         counts.push([of_write, of_read, statements().await]);
     }
     let expected =
-        [[(1, 4), (1, 0), (2, 2)], [(1, 4), (1, 0), (2, 3)], [(2, 4), (1, 0), (3, 3)], [(3, 4), (1, 0), (3, 3)]];
+        [[(1, 4), (1, 0), (2, 2)], [(1, 4), (1, 0), (2, 3)], [(2, 4), (1, 0), (3, 3)], [(4, 6), (1, 0), (4, 5)]];
     assert_eq!(counts, expected);
     assert_eq!(journal_entries(&network, EAST), 0);
 }

@@ -33,7 +33,7 @@ use crate::store::cassandra::marked_presence;
 use crate::store::cassandra::reads::{PAGE_CHUNKS, is_living};
 use crate::store::cassandra::requests::{Effort, READ_TIME, Stream};
 use crate::store::cassandra::rows;
-use crate::store::cassandra::writes::Writer;
+use crate::store::cassandra::writer::Writer;
 use crate::support::join::{join_all, try_join_all};
 use crate::support::receipt::StoreError;
 
