@@ -1,4 +1,5 @@
-//! The rules by which writes get entries in the expiry queue (`docs/internals/expiry-design.md#the-expiry-queue`).
+//! The rules by which writes get entries in the expiry queue and in the indexes on fields
+//! (`docs/internals/expiry-design.md#rules-and-rebuilds`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,9 +14,12 @@ use super::cell::Cell;
 use super::delta::Delta;
 use super::expiry::Expiry;
 use super::key::{BucketName, ObjectName};
+use super::query::definition::FieldIndex;
 
 /// The names of the rules' records begin with this.
 pub(crate) const RULE_RECORDS: &str = "expiry_rule/";
+/// In a shared store, a write may follow the rule that it found this long before.
+pub(crate) const RULE_USE_MAX: Duration = Duration::from_secs(1);
 /// No entry is due later than twice this time after it was made. Otherwise, the entries of deleted objects with distant
 /// deadlines would stay forever.
 const HORIZON_S: u64 = 30 * 24 * 3600;
@@ -49,6 +53,12 @@ pub(crate) struct Rule {
     pub(crate) policy: Policy,
     /// Greater than that of every earlier rule. It is usually the time of the rule's creation, in microseconds.
     pub(crate) serial: u64,
+    /// No id is greater than the serial number.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) indexes: Vec<FieldIndex>,
+    /// Whether the scope has had indexes under earlier rules, so that entries may be left.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) had_indexes: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -139,7 +149,27 @@ impl Rules {
     /// The rule that applies to a bucket, unless it lets nothing expire.
     #[inline]
     pub(crate) fn of(&self, bucket: &BucketName) -> Option<&Arc<Rule>> {
-        self.buckets.get(bucket).or_else(|| self.types.get(&bucket.bucket_type)).filter(|it| it.policy.expiry.is_on())
+        self.applying(bucket).filter(|it| it.policy.expiry.is_on())
+    }
+
+    #[inline]
+    pub(crate) fn applying(&self, bucket: &BucketName) -> Option<&Arc<Rule>> {
+        self.buckets.get(bucket).or_else(|| self.types.get(&bucket.bucket_type))
+    }
+
+    /// The scope's own rule, or else that of its type.
+    pub(crate) fn applying_in(&self, scope: &Scope) -> Option<&Arc<Rule>> {
+        self.own(scope).or_else(|| self.types.get(&scope.bucket_type))
+    }
+
+    pub(crate) fn indexes_of(&self, bucket: &BucketName) -> &[FieldIndex] {
+        self.applying(bucket).map_or(&[], |rule| &rule.indexes)
+    }
+
+    /// Whether a secondary index has the entries of a dropped index on fields. One that is newer than these rules is not.
+    pub(crate) fn has_dropped(&self, bucket: &BucketName, stored_name: &[u8]) -> bool {
+        FieldIndex::id_in(stored_name)
+            .is_some_and(|id| id <= self.latest && self.indexes_of(bucket).iter().all(|index| index.id != id))
     }
 
     /// The rule that has exactly this scope.

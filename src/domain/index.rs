@@ -236,6 +236,30 @@ pub struct Posting {
     pub key: Bytes,
 }
 
+/// The direction in which an index is read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Order {
+    #[default]
+    Ascending,
+    Descending,
+}
+
+impl Order {
+    pub(crate) fn reversed_if(is_reversed: bool) -> Self {
+        if is_reversed { Self::Descending } else { Self::Ascending }
+    }
+
+    /// Compares two items by their places in this order.
+    pub(crate) fn compare<T: Ord>(self, first: &T, second: &T) -> Ordering {
+        if self == Self::Ascending { first.cmp(second) } else { second.cmp(first) }
+    }
+
+    /// Whether an item comes after `last`, if there is one.
+    pub(crate) fn follows<T: Ord>(self, item: &T, last: Option<&T>) -> bool {
+        last.is_none_or(|last| self.compare(item, last).is_gt())
+    }
+}
+
 /// The range of an index for a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IndexRange {

@@ -33,6 +33,7 @@ pub(crate) mod precondition;
 pub(crate) mod presence;
 pub(crate) mod printable;
 pub(crate) mod props;
+pub(crate) mod query;
 pub(crate) mod quorum;
 pub(crate) mod refusal;
 pub(crate) mod replacement;

@@ -66,6 +66,14 @@ impl LiveCells {
     }
 }
 
+/// The selected cells among those of a value that is read as a whole.
+#[derive(Debug)]
+pub struct Observation {
+    pub(crate) selections: std::sync::Arc<[Selection]>,
+    /// Set when the read has ended.
+    pub(crate) cells: Option<LiveCells>,
+}
+
 /// A part of an object that an operation asks a store for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Selection {

@@ -94,6 +94,8 @@ pub(crate) enum Unmergeable {
     Deleted,
     #[error("a later write or delete on the primary supersedes it")]
     Overwritten,
+    #[error("another map here has the same value in a unique index")]
+    Duplicate,
     #[error("the object has expired")]
     ExpiredOnBoth,
     /// Unlike the other reasons in the ledger, this one is not final.

@@ -12,6 +12,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Engine, EngineError, NamesRequest};
 use crate::domain::feed::{Cursor, Event, Token, encode_bucket};
+use crate::domain::index::Order;
 use crate::domain::key::{BucketName, ObjectName, separator};
 use crate::store::FenceReason;
 use crate::support::budget::SMALL_BYTES_MAX;
@@ -208,7 +209,7 @@ impl ChangeFeed {
         let (after, patience) =
             (Some(listed).filter(|key| !key.is_empty()), self.engine.inner.options.request_timeout_default);
         let request = NamesRequest { prefix: self.prefix.clone(), after, count_max: limit + 1, patience };
-        page.keys = self.engine.key_page(self.bucket.clone(), request, receipt).await?;
+        page.keys = self.engine.key_page(self.bucket.clone(), request, Order::Ascending, receipt).await?;
         let mut bytes = 0;
         for (at, key) in page.keys.iter().enumerate().take(limit) {
             page.next.listed = page.keys.get(at + 1).map(|following| separator(key, following));

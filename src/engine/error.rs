@@ -10,6 +10,7 @@ use crate::domain::deadline::InvalidDeadline;
 use crate::domain::index::IndexError;
 use crate::domain::object::ObjectError;
 use crate::domain::props::{Hook, PropsError};
+use crate::domain::query::QueryError;
 use crate::domain::quorum::QuorumError;
 use crate::support::budget::NoMemory;
 use crate::support::receipt::{ErrorClass, StoreError};
@@ -148,6 +149,8 @@ pub enum EngineError {
          idempotency key"
     )]
     RejectedInBatch,
+    #[error(transparent)]
+    Query(#[from] QueryError),
     /// The store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -213,6 +216,13 @@ impl EngineError {
             | Self::KeyInDoubt
             | Self::RejectedInBatch
             | Self::RefusedBefore { fault: RefusedFor::Conflict } => ErrorClass::Conflict,
+            Self::Query(error) => match error {
+                QueryError::NotMaps => ErrorClass::WrongType,
+                QueryError::WrongCursor | QueryError::NotForRiak { .. } => ErrorClass::Invalid,
+                QueryError::NeedsIndex { .. } | QueryError::TooBroad => ErrorClass::NeedsIndex,
+                QueryError::Building { .. } | QueryError::IndexChanged => ErrorClass::Unavailable,
+                QueryError::Unsupported(_) => ErrorClass::Conflict,
+            },
             Self::KeyReused => ErrorClass::KeyReused,
             Self::ValueTooLarge => ErrorClass::ResponseTooLarge,
             Self::Timeout | Self::WrongClock => ErrorClass::Unavailable,

@@ -8,9 +8,10 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::expiry::ages::AGES_TOGETHER;
+use super::field_indexes::riak::DeclaredRange;
 use super::listing::read_before;
 use super::{Engine, EngineError};
-use crate::domain::index::{IndexRange, Posting, Term};
+use crate::domain::index::{IndexRange, Order, Posting, Term};
 use crate::domain::key::BucketName;
 use crate::domain::pattern::Pattern;
 use crate::support::receipt::Receipt;
@@ -22,6 +23,7 @@ pub struct IndexQuery {
     pub bucket: BucketName,
     /// The range of the index.
     pub range: IndexRange,
+    pub order: Order,
     /// The results begin after this posting, which was the last one of an earlier page.
     pub after: Option<Posting>,
     /// The terms must match this pattern. In an index of keys, the keys must match it.
@@ -35,7 +37,7 @@ pub struct IndexQuery {
 impl IndexQuery {
     /// A query for everything in the range.
     pub fn new(bucket: BucketName, range: IndexRange) -> Self {
-        Self { bucket, range, after: None, pattern: None, results_max: None, patience: None }
+        Self { bucket, range, order: Order::Ascending, after: None, pattern: None, results_max: None, patience: None }
     }
 
     /// The length of the longest index name, term or key in the query.
@@ -57,6 +59,8 @@ impl IndexQuery {
 pub struct Postings {
     engine: Engine,
     query: IndexQuery,
+    /// Set if an index on a field answers the query.
+    declared: Option<Box<DeclaredRange>>,
     deadline: Option<Instant>,
     page_max: usize,
     /// How many more postings are wanted.
@@ -72,15 +76,14 @@ impl Engine {
     /// [`EngineError::NoSuchType`] when the bucket's type does not exist. [`EngineError::BucketTooLarge`] or
     /// [`EngineError::KeyTooLarge`] when a name or a bound is too long.
     pub fn query_index(&self, query: IndexQuery, page_max: usize) -> Result<Postings, EngineError> {
-        if self.inner.buckets.props(&query.bucket).is_none() {
-            return Err(EngineError::NoSuchType);
-        }
+        let props = self.inner.buckets.props(&query.bucket).ok_or(EngineError::NoSuchType)?;
         self.inner.check_lookup(&query.bucket, query.longest_bytes())?;
+        let declared = DeclaredRange::of(&props, &query.range, query.after.as_ref())?.map(Box::new);
         let deadline = query.patience.and_then(|patience| Instant::now().checked_add(patience));
         let wanted = query.results_max.unwrap_or(usize::MAX);
         let (engine, page_max) = (self.clone(), page_max.max(1));
         let work = tally::begin_long(Task::IndexQuery);
-        Ok(Postings { engine, query, deadline, page_max, wanted, ended: wanted == 0, work })
+        Ok(Postings { engine, query, declared, deadline, page_max, wanted, ended: wanted == 0, work })
     }
 }
 
@@ -114,12 +117,19 @@ impl Postings {
     /// Reads the next page of the range, and returns the postings that match and have not expired. It reads more than
     /// are wanted if few of them may be left.
     async fn read_matches(&mut self, receipt: &mut Receipt) -> Result<Vec<Posting>, EngineError> {
-        let (inner, IndexQuery { bucket, range, after, pattern, .. }) = (&self.engine.inner, &self.query);
+        let (inner, IndexQuery { bucket, range, order, after, pattern, .. }) = (&self.engine.inner, &self.query);
         let expires = inner.expiry_in(bucket).is_on();
         let wanted = if expires { self.wanted.max(AGES_TOGETHER) } else { self.wanted };
         let limit = if pattern.is_some() { self.page_max } else { self.page_max.min(wanted) };
-        let mut page = inner.store.postings(bucket, range, after.as_ref(), limit, receipt).await?;
-        let (ended, last) = (page.len() < limit, page.last().map(|(posting, _)| posting.clone()));
+        let (mut page, ended) = if let Some(declared) = &mut self.declared {
+            let (postings, ended) = Box::pin(declared.read(inner, bucket, limit, receipt)).await?;
+            (postings.into_iter().map(|posting| (posting, None)).collect(), ended)
+        } else {
+            let page = inner.store.postings(bucket, range, *order, after.as_ref(), limit, receipt).await?;
+            let ended = page.len() < limit;
+            (page, ended)
+        };
+        let last = page.last().map(|(posting, _)| posting.clone());
         if let Some(pattern) = pattern {
             page.retain(|(posting, _)| matches(pattern, posting));
         }

@@ -91,7 +91,7 @@ impl Loader {
         }
         let names: Vec<_> = deltas.iter().map(|(name, _)| name.clone()).collect();
         let local = self.store.mode().local().ok_or_else(|| StoreError::failed("the store has no transactions"))?;
-        local.commit_together(deltas, key, usize::MAX, &mut Receipt::default())?;
+        local.commit_together(deltas, key, None, &mut Receipt::default())?;
         names.iter().for_each(|name| self.note_write(name));
         Ok(())
     }

@@ -17,6 +17,7 @@ mod document_parts;
 mod documents;
 mod error;
 mod expiry;
+mod field_indexes;
 mod idempotency;
 mod import;
 mod indexes;
@@ -43,6 +44,7 @@ mod replace_condition;
 mod replicas;
 mod requests;
 mod requirements;
+mod rule_scan;
 mod scan;
 mod search_feed;
 mod start;
@@ -57,6 +59,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::Duration;
 
 use self::clock::HybridClock;
+use self::field_indexes::progress::IndexProgress;
 use self::known_marks::KnownMarks;
 use self::large::LargeRequests;
 use self::object_locks::ObjectLocks;
@@ -95,6 +98,7 @@ pub(crate) use self::datatypes::{DataTypeBucket, Fetched};
 pub(crate) use self::document_parts::Named;
 pub use self::error::EngineError;
 pub(crate) use self::expiry::ExpiryOptions;
+pub(crate) use self::field_indexes::build::INDEX_BUILD;
 pub(crate) use self::import::ledger::Topic;
 pub(crate) use self::import::riak_contexts::FOLLOWING_LEASE;
 pub(crate) use self::indexes::{IndexQuery, Postings};
@@ -160,6 +164,10 @@ struct Inner {
     removers: Arc<Removers>,
     watched: Watched,
     marks: KnownMarks,
+    /// The latest state of the indexes on fields that this server knows.
+    index_progress: tokio::sync::watch::Sender<Arc<IndexProgress>>,
+    /// Starts the work on indexes in a command, which otherwise leaves that to the server.
+    index_work_wanted: Arc<tokio::sync::Notify>,
 }
 
 impl Engine {
@@ -363,7 +371,7 @@ impl Inner {
     ) -> Result<(), EngineError> {
         let _entered = self.store.fence().enter()?;
         let names: Vec<_> = deltas.iter().map(|(name, _)| name.clone()).collect();
-        self.local()?.commit_together(deltas, key, rows_bytes_max, receipt)?;
+        self.local()?.commit_together(deltas, key, Some(rows_bytes_max), receipt)?;
         for name in &names {
             self.watched.note_write(name);
             receipt.note_applied();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::{Engine, EngineError, IndexQuery};
-use crate::domain::index::IndexRange;
+use crate::domain::index::{IndexRange, Order};
 use crate::domain::key::{BucketName, prefix_end};
 use crate::support::receipt::Receipt;
 
@@ -27,12 +27,18 @@ impl Engine {
         &self,
         bucket: BucketName,
         NamesRequest { prefix, after, count_max, patience }: NamesRequest,
+        order: Order,
         receipt: &mut Receipt,
     ) -> Result<Vec<Bytes>, EngineError> {
-        let to = prefix_end(&prefix).map(Bytes::from).map_or(Bound::Unbounded, Bound::Excluded);
-        let from = after.filter(|after| *after >= prefix).map_or(Bound::Included(prefix), Bound::Excluded);
-        let is_empty = matches!((&from, &to), (Bound::Excluded(after), Bound::Excluded(end)) if after >= end);
-        let query = IndexQuery::new(bucket, IndexRange::Keys { from, to });
+        let (mut from, mut end) = (Bound::Included(prefix.clone()), prefix_end(&prefix).map(Bytes::from));
+        match order {
+            Order::Ascending => from = after.filter(|after| *after >= prefix).map_or(from, Bound::Excluded),
+            Order::Descending => end = end.into_iter().chain(after).min(),
+        }
+        let is_empty =
+            matches!((&from, &end), (Bound::Included(from) | Bound::Excluded(from), Some(end)) if from >= end);
+        let to = end.map_or(Bound::Unbounded, Bound::Excluded);
+        let query = IndexQuery { order, ..IndexQuery::new(bucket, IndexRange::Keys { from, to }) };
         let results_max = Some(if is_empty { 0 } else { count_max });
         let mut postings =
             self.query_index(IndexQuery { results_max, patience: Some(patience), ..query }, count_max)?;

@@ -1,6 +1,7 @@
 //! Reads for clients. They take their memory from the budget, so every answer has it before it is built. It stays with
 //! the request's receipt.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::{EngineError, Inner};
@@ -10,8 +11,8 @@ use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
 use crate::domain::expiry::Expiry;
 use crate::domain::key::ObjectName;
-
-use crate::store::{CellPages, Demand, OpenObject, Seen, StoreFuture};
+use crate::domain::selection::{LiveCells, Selection};
+use crate::store::{Ahead, CellPages, Demand, OpenObject, Seen, StoreFuture};
 use crate::support::budget::Allowance;
 use crate::support::receipt::{Receipt, StoreError};
 
@@ -94,8 +95,40 @@ pub(super) async fn send_value(
     sink: &mut (dyn ValueSink + Send),
     memory: &mut Allowance,
 ) -> Result<CausalContext, EngineError> {
-    fold(&mut *pages, Folder::new(data_type, sink), memory).await?;
-    Ok(pages.seen())
+    let Some(selections) = sink.observation().map(|observation| observation.selections.clone()) else {
+        fold(&mut *pages, Folder::new(data_type, sink), memory).await?;
+        return Ok(pages.seen());
+    };
+    let mut observed = ObservedPages { pages, selections, cells: Vec::new() };
+    fold(&mut observed, Folder::new(data_type, sink), memory).await?;
+    sink.observation().into_iter().for_each(|it| it.cells = Some(LiveCells::new(std::mem::take(&mut observed.cells))));
+    Ok(observed.seen())
+}
+
+/// Keeps the selected cells of the pages that pass through it.
+struct ObservedPages {
+    pages: Box<dyn CellPages>,
+    selections: Arc<[Selection]>,
+    cells: Vec<Cell>,
+}
+
+impl CellPages for ObservedPages {
+    fn next(&mut self) -> StoreFuture<'_, Vec<Cell>> {
+        Box::pin(async {
+            let page = self.pages.next().await?;
+            let is_selected = |cell: &&Cell| self.selections.iter().any(|selection| selection.takes(&cell.key));
+            self.cells.extend(page.iter().filter(is_selected).cloned());
+            Ok(page)
+        })
+    }
+
+    fn ahead(&self) -> Ahead {
+        self.pages.ahead()
+    }
+
+    fn seen(&self) -> CausalContext {
+        self.pages.seen()
+    }
 }
 
 /// Gives all cells to a folder, and ends its value. Other requests get their turn between two pages.

@@ -142,6 +142,7 @@ impl Engine {
         let CheckedReplacement { name, props, writes, is_continued, end, mut condition, .. } = checked;
         let (inner, expiry) = (&self.inner, self.inner.expiry(&props));
         inner.check_clock(&expiry)?;
+        inner.await_unique_indexes(&name.bucket, &props, inner.options.request_timeout_default).await?;
         let demand = Demand { is_conditional: condition != ReplaceCondition::Always, ..inner.majority_of(&props) };
         if let Some(datacenters) = self.datacenters().filter(|_| !is_continued && props.keeps_siblings()) {
             datacenters.fetch_replaced(&name, None, demand).await?;

@@ -12,6 +12,7 @@ use super::reaper::Reaper;
 use super::removers::Removers;
 use super::{Buckets, DeleteMode, Engine, EngineError, EngineOptions, Inner, idempotency, trimmer};
 use crate::store::Store;
+use crate::support::receipt::StoreError;
 
 impl Engine {
     /// Starts an engine on a store. Must be called inside a tokio runtime, since tombstones and expired objects are
@@ -36,7 +37,17 @@ impl Engine {
             expiry_sweep: ().into(),
             watched: Default::default(),
             marks: KnownMarks::new(),
+            index_progress: Default::default(),
+            index_work_wanted: Arc::default(),
         });
+        if !inner.is_shared() && inner.buckets.expiry_rules().all().any(|rule| !rule.indexes.is_empty()) {
+            inner.read_index_progress().await?;
+        }
+        let declaring = Arc::downgrade(&inner);
+        _ = inner.buckets.declarations.find_violations.set(Box::new(move |scope, definition| {
+            let inner = declaring.upgrade();
+            Box::pin(async move { inner.ok_or(StoreError::Closed)?.violations(scope, definition).await })
+        }));
         let reaper = match inner.options.delete_mode {
             DeleteMode::Keep => None,
             DeleteMode::After(delay) => {
@@ -52,6 +63,8 @@ impl Engine {
                 idempotency::start_forgetting(&inner.store, inner.options.key_limits),
                 trimmer::start(&inner),
             ]);
+        } else {
+            tasks.push(expirer::start_for_indexes(&inner));
         }
         Ok(Self { late_races: inner.start_late_races(), inner, reaper, _tasks: tasks.into() })
     }

@@ -71,10 +71,8 @@ impl Engine {
         }
         let merge = WriteMerge { engine: self, name, write, logged, is_dry_run };
         let outcome = match merge.run(receipt).await {
-            Err(EngineError::Store(StoreError::TooLarge { .. })) => {
-                merge.write(Err(Unmergeable::TooLarge), None, receipt).await?
-            }
-            outcome => outcome?,
+            Err(error) => merge.write(Err(refusal_of_store(error)?), None, receipt).await?,
+            Ok(outcome) => outcome,
         };
         if !is_dry_run {
             let reason = match outcome {
@@ -133,6 +131,9 @@ impl Engine {
             return Ok(excluded);
         };
 
+        for merge in &merges {
+            merge.await_indexes().await?;
+        }
         let (key_use, reservation) = first.reserve(receipt).await?;
         let names: Vec<_> = writes.iter().map(|(name, _)| name).collect();
         let size_bytes = writes.iter().flat_map(|(_, write)| &write.delta.puts).map(Cell::size_bytes).sum();
@@ -158,7 +159,9 @@ impl Engine {
         let is_skipped = matches!(outcomes[..], [MergeOutcome::Skipped(_), ..]);
         if !is_dry_run && !is_skipped && self.check_transactions().is_ok() {
             let key = reservation.as_ref().map(|_| UsedKey { time: inner.clock.now(), ..first.write.key });
-            inner.commit_together(deltas, key, usize::MAX, receipt)?;
+            if let Err(error) = inner.commit_together(deltas, key, usize::MAX, receipt) {
+                return Ok(vec![MergeOutcome::Skipped(refusal_of_store(error)?); writes.len()]);
+            }
             for name in names {
                 self.find_tombstones(name, receipt).await?;
             }
@@ -214,6 +217,15 @@ impl Engine {
     }
 }
 
+/// The reason to skip a write that the store has refused. Other errors end the merge.
+fn refusal_of_store(error: EngineError) -> Result<Unmergeable, EngineError> {
+    match error {
+        EngineError::Store(StoreError::TooLarge { .. } | StoreError::ManyMembers { .. }) => Ok(Unmergeable::TooLarge),
+        EngineError::Store(StoreError::Duplicate(_)) => Ok(Unmergeable::Duplicate),
+        error => Err(error),
+    }
+}
+
 /// What the ledger says about a write.
 struct EarlierMerge {
     has_passed: bool,
@@ -248,8 +260,15 @@ impl<'a> WriteMerge<'a> {
             Some(reason) => return self.write(Err(reason), None, receipt).await,
             None => {}
         }
+        self.await_indexes().await?;
         let (key_use, mut reservation) = self.reserve(receipt).await?;
         self.write(Ok(key_use), reservation.as_mut().map(|(attempt, _)| &mut **attempt as _), receipt).await
+    }
+
+    async fn await_indexes(&self) -> Result<(), EngineError> {
+        let (inner, bucket) = (&self.engine.inner, &self.name.bucket);
+        let Some(props) = inner.buckets.props(bucket) else { return Ok(()) };
+        inner.await_unique_indexes(bucket, &props, inner.options.request_timeout_default).await
     }
 
     /// Reserves the write's key, so that the merge and a client's retry exclude each other.

@@ -29,6 +29,9 @@ pub(crate) trait ExpiryQueue: Sync {
 
     /// Returns `None` if another server is responsible for rebuilds.
     fn rebuild_state(&self) -> StoreFuture<'_, Option<RebuildState>>;
+
+    /// Reads the latest state, even if another server is responsible.
+    fn current_rebuild_state(&self) -> StoreFuture<'_, RebuildState>;
 }
 
 #[derive(Default)]

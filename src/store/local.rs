@@ -22,12 +22,13 @@ pub(crate) trait LocalStore: Sync {
     /// of the store separates them. The caller excludes other writes to the objects and to the key.
     ///
     /// # Errors
-    /// Those of [`Objects::commit`](super::Objects::commit), or when the changed rows exceed `rows_bytes_max`.
+    /// Those of [`Objects::commit`](super::Objects::commit), or when the changed rows exceed `rows_bytes_max`. Without
+    /// that limit, the writes are copies, which no index can refuse.
     fn commit_together(
         &self,
         deltas: Vec<(ObjectName, Delta)>,
         key: Option<UsedKey>,
-        rows_bytes_max: usize,
+        rows_bytes_max: Option<usize>,
         receipt: &mut Receipt,
     ) -> Result<(), StoreError>;
 

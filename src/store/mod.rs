@@ -61,6 +61,7 @@ pub(crate) mod embedded;
 mod encoding;
 pub(crate) mod expiry_queue;
 mod fence;
+mod field_indexes;
 mod grant;
 pub(crate) mod local;
 pub(crate) mod map_copies;
@@ -82,6 +83,7 @@ pub(crate) use self::backoff::Backoff;
 pub use self::control::Control;
 pub(crate) use self::control::Mode;
 pub(crate) use self::fence::{Fence, FenceReason};
+pub(crate) use self::field_indexes::FieldIndexes;
 pub(crate) use self::grant::Grant;
 pub(crate) use self::local::{BulkLoad, LocalStore};
 pub(crate) use self::objects::{Ahead, DatedPosting, Layout, ObjectState, Resolve, Seen, StoreFuture};
@@ -109,4 +111,6 @@ pub trait Store: Objects + RecordStore {
     fn change_log(&self) -> &dyn ChangeLog;
 
     fn expiry_queue(&self) -> &dyn ExpiryQueue;
+
+    fn field_indexes(&self) -> &dyn FieldIndexes;
 }

@@ -12,7 +12,7 @@ use crate::domain::datatype::value::{Folder, Full, ValueSink};
 use crate::domain::delta::Delta;
 use crate::domain::expiry::{Expiry, Lifetime};
 use crate::domain::idempotency::UsedKey;
-use crate::domain::index::{IndexRange, Posting};
+use crate::domain::index::{IndexRange, Order, Posting};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::quorum::Level;
 use crate::domain::selection::{LiveCells, Selection};
@@ -132,13 +132,14 @@ pub trait Objects: Send + Sync + 'static {
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, Vec<Bytes>>;
 
-    /// Up to `limit` postings of a range that follow `after`, in the order of the index. `after` need not be in the
+    /// Up to `limit` postings of a range that follow `after` in the given order. `after` need not be in the
     /// index. Fewer than `limit` means that there are no more. The cost follows the number of postings that are
     /// returned.
     fn postings<'a>(
         &'a self,
         bucket: &'a BucketName,
         range: &'a IndexRange,
+        order: Order,
         after: Option<&'a Posting>,
         limit: usize,
         receipt: &'a mut Receipt,

@@ -30,6 +30,9 @@ pub(crate) trait SharedStore: Sync {
     /// Whether conditional writes exclude those of other servers.
     fn has_global_conditions(&self) -> bool;
 
+    /// Whether a server is running that does not maintain indexes on fields.
+    fn has_older_servers(&self) -> StoreFuture<'_, bool>;
+
     /// Whether only the servers of another datacenter may write.
     fn has_datacenter_conflict(&self) -> bool;
 

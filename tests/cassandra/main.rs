@@ -43,6 +43,10 @@ mod logs;
 #[path = "../server/map_documents/any_store.rs"]
 mod map_documents;
 mod marks;
+#[path = "../server/queries/any_store.rs"]
+mod queries;
+#[path = "../server/queries/query_model.rs"]
+mod query_model;
 #[path = "../support/released.rs"]
 mod released;
 mod releases;

@@ -6,8 +6,9 @@ use ombak::internals::message::Reply;
 
 use crate::indexing::{ALL, INDEX, attach, check_consistent_rounds, create, delete, found, reach, write};
 use crate::map_documents::{check_concurrent_changes, document, read, update};
+use crate::query_model::{BUCKET, check, declare, fill, indexes, places, under_writes};
 use crate::requests::{allow_siblings, get, put};
-use crate::support::{Server, text, wait_until};
+use crate::support::{Server, seed, text, wait_until};
 use crate::v1::Client;
 
 fn settings<'a>(keyspace: &'a str, write_deadline: &'a str) -> [(&'a str, &'a str); 3] {
@@ -32,6 +33,21 @@ fn no_increment_or_append_is_lost_between_two_servers() {
     let keyspace = format!("two_documents_{}", std::process::id());
     let servers = [(); 2].map(|()| Server::start_with(&settings(&keyspace, "60s")));
     check_concurrent_changes(&servers.each_ref(), 15);
+}
+
+#[test]
+fn queries_agree_with_a_filter_while_two_servers_write() {
+    let (keyspace, random) = (format!("two_queries_{}", std::process::id()), &mut fastrand::Rng::with_seed(seed()));
+    let servers = [(); 2].map(|()| Server::start_with(&settings(&keyspace, "60s")));
+    fill(&servers[0], random);
+    let path = format!("{BUCKET}/props");
+    wait_until("both servers know the expiry", || {
+        Client::of(&servers[1]).get(&path)["props"]["expire_at_field"].is_string()
+    });
+    under_writes(&places(&servers.each_ref()), random, |_| declare(&servers[0], indexes()));
+    check(&servers.each_ref(), random);
+    let unique = r#"{"props":{"indexes":{"a":{"fields":["a"],"unique":true}}}}"#;
+    assert!(Client::of(&servers[1]).text("PATCH", &path, unique).1.contains("need the embedded store"));
 }
 
 #[test]

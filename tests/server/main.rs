@@ -26,6 +26,7 @@ mod map_documents;
 mod migration;
 mod pbc;
 mod process;
+mod queries;
 mod receipts;
 mod releases;
 mod storage;

@@ -1,7 +1,7 @@
 //! A client of `/v1`, over HTTP/1.1 without TLS.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 
 use serde_json::Value as Json;
 
@@ -12,6 +12,18 @@ pub struct Client(BufReader<TcpStream>);
 /// The path of a key in the bucket `b`.
 pub fn key(bucket_type: &str, key: &str) -> String {
     format!("/v1/types/{bucket_type}/buckets/b/keys/{key}")
+}
+
+/// Sends one request to a server that may be killed. Returns `None` without a certain answer.
+#[allow(dead_code, reason = "not every test binary uses it")]
+pub fn attempt(address: SocketAddr, method: &str, path: &str, body: &Json) -> Option<(u16, Json)> {
+    let (mut stream, body, mut response) = (TcpStream::connect(address).ok()?, body.to_string(), String::new());
+    let headers = format!("Host: localhost\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
+    stream.write_all(format!("{method} {path} HTTP/1.0\r\n{headers}\r\n\r\n{body}").as_bytes()).ok()?;
+    stream.read_to_string(&mut response).ok()?;
+    let (head, body) = response.split_once("\r\n\r\n")?;
+    let status = head[9..12].parse().ok().filter(|status| *status != 503)?;
+    Some((status, if status == 204 { Json::Null } else { serde_json::from_str(body).ok()? }))
 }
 
 impl Client {

@@ -9,8 +9,8 @@ use crate::clients::{Interface, Outcome, atomix, cli, pbc, python, riak_http, v1
 use crate::conductor::End;
 use crate::disk;
 use crate::jobs::{
-    Job, administration, batches, changes, consistent, copies, deadlines, import, layouts, monitors, parts, properties,
-    queries, queues, readers, removals, sales, search, space, transactions, watches,
+    Job, administration, batches, changes, consistent, copies, deadlines, field_indexes, import, layouts, monitors,
+    parts, properties, queries, queues, readers, removals, sales, search, space, transactions, watches,
 };
 use crate::ledger::{Family, Rhythm, TIMED};
 use crate::model::{MIB, Shape};
@@ -138,6 +138,7 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
         entry("layouts", Job(job(2000, layouts::add_or_remove)), ""),
         entry("sales", Job(job(2000, sales::race)), ""),
         entry("documents", Job(job(2000, sales::race_on_document)), ""),
+        entry("field-indexes", Job(job(2000, field_indexes::query)), "POST /v1/types/{type}/buckets/{bucket}/query, ombak query"),
         entry("transfers", Job(job(2000, sales::transfer)), ""),
         entry("transactions", Job(job(500, transactions::transfer)), ""),
         entry("deadlines", Job(job(1000, deadlines::outlive)), ""),

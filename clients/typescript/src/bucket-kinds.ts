@@ -2,6 +2,7 @@
 
 import { Bucket } from "./bucket.js";
 import { type Item, type PlainObject, isJson, origins, sources } from "./items.js";
+import { type Page, type QueryOptions, type Where, queryMembers } from "./queries.js";
 import type { Changes, Contents, Fields } from "./shapes.js";
 import { Items, Operation, encode } from "./values.js";
 import * as wire from "./wire.js";
@@ -68,6 +69,20 @@ export class Maps<T = Fields> extends DataTypes<T, Changes<T>> {
    */
   async put(key: string, value: Contents<T>, options?: MapPutOptions): Promise<void> {
     await this.send(this.preparePut(key, value, options));
+  }
+
+  /** Returns up to `limit` maps that meet all conditions. */
+  async query(where: Where = [], options: QueryOptions = {}): Promise<Page<Item<T>>> {
+    const { limit = 100, after = null, count = false, ...order } = options;
+    return await this.page(queryMembers(where, order), limit, after, count);
+  }
+
+  /** Yields the result of a query now, and whenever it differs. The bucket needs `changes_retention_ms`. */
+  liveQuery(
+    where: Where = [],
+    { signal, ...options }: Omit<QueryOptions, "after"> & { signal?: AbortSignal } = {},
+  ): AsyncGenerator<Page<Item<T>>, void> {
+    return this.live(() => this.query(where, options), signal);
   }
 }
 

@@ -3,6 +3,7 @@
 import { FeedGap, NotApplied, OmbakError, Unavailable } from "./errors.js";
 import { events } from "./events.js";
 import { type Item, decodeItem } from "./items.js";
+import type { Page } from "./queries.js";
 import { Outcome, type Session, problem } from "./session.js";
 import { holdConnection, sleep } from "./transport.js";
 import { encode } from "./values.js";
@@ -24,6 +25,11 @@ export interface Change<T> {
   readonly key: string;
   readonly item: T | null;
   readonly expired: boolean;
+}
+
+export interface ListOptions {
+  prefix?: string;
+  reverse?: boolean;
 }
 
 export interface ChangesOptions {
@@ -136,17 +142,17 @@ export abstract class Bucket<T extends Item> {
   }
 
   /** Yields the keys in byte order. */
-  async *keys({ prefix, ...unknown }: { prefix?: string } = {}): AsyncGenerator<string, void> {
+  async *keys({ prefix, reverse, ...unknown }: ListOptions = {}): AsyncGenerator<string, void> {
     checkOptions(unknown);
-    for await (const { keys } of this.#pages(this.place.path("keys"), { ...PAGE, prefix })) {
+    for await (const { keys } of this.#pages(this.place.path("keys"), { ...PAGE, prefix, reverse })) {
       yield* keys.map(wire.toName);
     }
   }
 
   /** Yields the objects in the order of their keys. */
-  items({ prefix, ...unknown }: { prefix?: string } = {}): AsyncGenerator<T, void> {
+  items({ prefix, reverse, ...unknown }: ListOptions = {}): AsyncGenerator<T, void> {
     checkOptions(unknown);
-    return this.list(this.place.path("keys"), { prefix });
+    return this.list(this.place.path("keys"), { prefix, reverse });
   }
 
   /** Yields the object's state now, after changes, and after each reconnect. It may skip intermediate states. */
@@ -226,6 +232,53 @@ export abstract class Bucket<T extends Item> {
       await onToken?.(page.next);
       if (!page.more && !follow) return;
       waits = !page.more;
+    }
+  }
+
+  /** @internal */
+  protected async page(members: string, limit: number, after: string | null, counts: boolean): Promise<Page<T>> {
+    const target = `${this.place.path("query")}?etags=true`;
+    const items: T[] = [];
+    for (let count = null; ;) {
+      const paging = { limit: Math.min(limit - items.length, BATCH_ITEMS_MAX), after, count: counts && count === null };
+      const body = `{${members},${JSON.stringify(paging).slice(1)}`;
+      const page: Body = await this.#session.read(target, "next", { method: "POST", body });
+      for (const listed of page.objects) {
+        const key = wire.toName(listed.key);
+        // A separate read could return a value that no longer matches.
+        if (listed.too_large || listed.error) {
+          throw problem(listed.error ?? { code: "too_large", detail: `${JSON.stringify(key)} is too large` });
+        }
+        items.push((await this.#read(key, listed)) as T);
+      }
+      count ??= page.count ?? null;
+      after = page.next;
+      if (after === null || items.length >= limit) return { items, next: after, count, caughtUp: true };
+    }
+  }
+
+  /** @internal Yields the result of `read` now, and whenever it differs. */
+  protected async *live(read: () => Promise<Page<T>>, signal?: AbortSignal): AsyncGenerator<Page<T>, void> {
+    const feed = (since: string, waits = false) =>
+      this.#feedPage({ since, limit: 1, values: false, etags: false, document: false }, waits, signal);
+    let shown: { state: string; caughtUp: boolean } | undefined;
+    for (;;) {
+      try {
+        const before = await feed("now");
+        const page = await read();
+        const since = await feed(before.next);
+        const caughtUp = since.changes.length === 0 && !since.more;
+        const state = JSON.stringify([page.count, page.items.map((item) => [item.key, item.raw.etag])]);
+        // Changes of other maps do not repeat a result that has caught up.
+        if (state !== shown?.state || (caughtUp && !shown.caughtUp)) {
+          shown = { state, caughtUp };
+          yield { ...page, caughtUp };
+        }
+        if (caughtUp) await feed(since.next, true);
+      } catch (error) {
+        if (error instanceof Unavailable && shown) await this.#session.pause(error, signal);
+        else if (!(error instanceof NotApplied && error.code === "gone")) throw error;
+      }
     }
   }
 

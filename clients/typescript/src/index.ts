@@ -6,12 +6,13 @@
  *     (await carts.get("ann"))?.value; // { visits: 1, tags: Set { "new" }, address: { city: "Ubud" } }
  */
 
-export type { Change, ChangesOptions } from "./bucket.js";
+export type { Change, ChangesOptions, ListOptions } from "./bucket.js";
 export type { Counters, MapPutOptions, Maps, Objects, PutOptions, Sets } from "./bucket-kinds.js";
 export { type Hit, Ombak, type SearchOptions, type SearchPage } from "./client.js";
 export { type Condition, exists, field, missing, unchanged } from "./conditions.js";
 export * from "./errors.js";
 export type { Item, PlainObject, Sibling } from "./items.js";
+export type { Page, QueryOptions, Where } from "./queries.js";
 export type { ClientOptions } from "./session.js";
 export type { Changes, Fields, Value } from "./shapes.js";
 export { type Items, type Operation, Siblings, add, append, increment, now, remove, replace, unset } from "./values.js";

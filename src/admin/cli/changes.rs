@@ -15,7 +15,7 @@ use tempfile::NamedTempFile;
 use tokio::time::sleep;
 
 use super::connection::ServerArgs;
-use super::http_client::{Break, HttpClient, PAUSE};
+use super::http_client::{Break, HttpClient, PAGE_BYTES_MAX, PAUSE};
 use super::output::{escaped, warn, write};
 use super::target::BucketArgs;
 use super::{CliError, CliOutcome};
@@ -28,8 +28,6 @@ use crate::support::text_file;
 /// The exit code when the token is refused, so that a script can begin anew.
 const GONE: u8 = 3;
 const WAIT_MS: u64 = 10_000;
-/// No page of Ombak is so large.
-const PAGE_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// Without `--follow`, the command gives up after so many attempts in a row.
 const ATTEMPTS_MAX: usize = 30;
 

@@ -24,7 +24,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Run a server", &["serve", "stop", "status", "top", "ping", "test", "ringready", "wait-for-service"]),
     ("Set it up", &["config", "bucket-type", "props", "security", "cassandra"]),
     ("Read and write data", &["get", "put", "del", "fetch", "update", "watch", "changes", "map"]),
-    ("Find data", &["buckets", "keys", "index", "search", "inspect"]),
+    ("Find data", &["buckets", "keys", "query", "index", "search", "inspect"]),
     (
         "Copy and maintain data",
         &["backup", "restore", "archive", "promote", "export", "import", "check", "repair", "compact"],

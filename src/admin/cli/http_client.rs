@@ -1,4 +1,4 @@
-//! A connection over HTTP, for the commands that search or follow changes.
+//! A connection over HTTP, for the commands that query, search or follow changes.
 
 use std::time::Duration;
 
@@ -23,7 +23,8 @@ use crate::support::tls::Protocols;
 
 /// The pause before the next connection.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
-const TYPE_BYTES_MAX: usize = 128 * 1024 * 1024;
+/// No page of Ombak is so large.
+pub(super) const PAGE_BYTES_MAX: usize = 128 * 1024 * 1024;
 const PROBLEM_BYTES_MAX: usize = 1024 * 1024;
 
 /// Why the work on a connection has ended early.
@@ -93,7 +94,13 @@ impl<'a> HttpClient<'a> {
 
     /// The body of a successful response. `wait` is the duration of a long poll, which extends the timeout.
     pub(super) async fn get(&mut self, path: &str, wait: Duration) -> Result<Incoming, Break> {
-        let (head, body) = self.send(Method::GET, path, None, wait).await?.into_parts();
+        let response = self.send(Method::GET, path, None, wait).await?;
+        self.successful(response).await
+    }
+
+    /// The body of a response, unless it reports a problem.
+    pub(super) async fn successful(&self, response: Response<Incoming>) -> Result<Incoming, Break> {
+        let (head, body) = response.into_parts();
         if head.status.is_success() {
             return Ok(body);
         }
@@ -140,7 +147,7 @@ impl<'a> HttpClient<'a> {
     pub(super) async fn listed_type(&mut self, name: &str) -> Option<Json> {
         let path = format!("/v1/types?limit=1&prefix={}", utf8_percent_encode(name, NON_ALPHANUMERIC));
         let body = self.get(&path, Duration::ZERO).await.ok()?;
-        let listed: Json = serde_json::from_slice(&self.whole(body, TYPE_BYTES_MAX).await.ok()?).ok()?;
+        let listed: Json = serde_json::from_slice(&self.whole(body, PAGE_BYTES_MAX).await.ok()?).ok()?;
         listed["types"].get(0).filter(|entry| entry["name"] == name).cloned()
     }
 

@@ -34,6 +34,7 @@ mod primaries;
 pub(crate) mod promote;
 pub(crate) mod props;
 pub(crate) mod put;
+pub(crate) mod query;
 mod riak_names;
 pub(crate) mod riak_output;
 pub(crate) mod search;

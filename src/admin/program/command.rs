@@ -13,7 +13,7 @@ use crate::admin::cli::config_show::ConfigCommand;
 use crate::admin::cli::pbc::PbcCommand;
 use crate::admin::cli::{
     self, CassandraCommand, CliOutcome, ServeArgs, bench, bucket_type, changes, del, fetch, get, help, inspect, list,
-    map, monitor, node, pbc, props, put, riak_output, search, security, status, update, watch,
+    map, monitor, node, pbc, props, put, query, riak_output, search, security, status, update, watch,
 };
 use crate::admin::config::{Flags, Settings, Sources};
 use crate::admin::maintenance::{self, BackupArgs, ExportArgs, ImportCommand, RestoreArgs};
@@ -92,6 +92,8 @@ enum Command {
     Watch(watch::WatchArgs),
     /// Read a bucket's change feed
     Changes(changes::ChangesArgs),
+    /// Find maps by their fields
+    Query(query::QueryArgs),
     /// Manage and query search indexes
     #[command(subcommand)]
     Search(search::SearchCommand),
@@ -231,6 +233,7 @@ impl Arguments {
             Command::Fetch(args) => wait(fetch::run(args, &settings()?))?,
             Command::Update(args) => wait(update::run(args, &settings()?))?,
             Command::Watch(args) => wait(watch::run(args, &settings()?))?,
+            Command::Query(args) => wait(query::run(args, &settings()?))?,
             Command::Changes(args) => wait(changes::run(args, &settings()?))?,
             Command::Search(command) => wait(search::run(command, &settings()?))?,
             Command::Map(command) => wait(map::run(command, &config()?))?,

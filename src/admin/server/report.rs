@@ -60,6 +60,7 @@ impl Parts {
                 .into_iter()
                 .chain(connection_limit::notices())
                 .chain(datacenter_notices(&engine))
+                .chain(engine.index_notice())
                 .chain(wall_clock::notice())
                 .chain(search.iter().flat_map(Search::notices))
                 .collect()

@@ -60,6 +60,8 @@ codes! {
     NOT_PRESENT "not_present" CONFLICT;
     OUT_OF_SCOPE "out_of_scope" CONFLICT;
     CONFLICT "conflict" CONFLICT;
+    DUPLICATE "duplicate" CONFLICT;
+    NEEDS_INDEX "needs_index" CONFLICT;
     NO_FEED "no_feed" CONFLICT;
     GONE "gone" GONE;
     PRECONDITION_FAILED "precondition_failed" PRECONDITION_FAILED;
@@ -169,6 +171,8 @@ impl Problem {
             ErrorClass::Fault => Code::FAULT,
             ErrorClass::KeyReused => Code::KEY_REUSED,
             ErrorClass::Conflict => Code::CONFLICT,
+            ErrorClass::Duplicate => Code::DUPLICATE,
+            ErrorClass::NeedsIndex => Code::NEEDS_INDEX,
             ErrorClass::OverLimit => Code::OVER_LIMIT,
             ErrorClass::Unavailable => Code::UNAVAILABLE,
             ErrorClass::Uncertain => Code::UNCERTAIN,

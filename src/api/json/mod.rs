@@ -11,6 +11,7 @@ pub(crate) mod field;
 pub(crate) mod indent;
 pub(crate) mod literal;
 pub(crate) mod operation;
+pub(crate) mod query;
 pub(crate) mod shape;
 pub(crate) mod text;
 pub(crate) mod url_name;

@@ -11,6 +11,7 @@ use crate::domain::cell::FieldKind;
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::document::{Event, Reader};
 use crate::domain::datatype::value::{Full, Kind, Part, ValueSink};
+use crate::domain::selection::Observation;
 use crate::domain::tag::Tag;
 
 /// A longer text changes its owner, and is not copied.
@@ -42,6 +43,7 @@ pub(crate) struct JsonValue {
     has_gaps: bool,
     /// Set if the value is written as a document.
     document: Option<Box<(Reader, DocumentWriter)>>,
+    pub(crate) observation: Option<Box<Observation>>,
 }
 
 impl JsonValue {
@@ -57,6 +59,7 @@ impl JsonValue {
             moved_bytes: 0,
             has_gaps: false,
             document: None,
+            observation: None,
         };
         value.begin(kind);
         value
@@ -178,6 +181,10 @@ impl JsonValue {
 }
 
 impl ValueSink for JsonValue {
+    fn observation(&mut self) -> Option<&mut Observation> {
+        self.observation.as_deref_mut()
+    }
+
     fn take(&mut self, part: Part<'_>) -> Result<(), Full> {
         if self.document.is_some() {
             // A register is held back, so its size is checked when it arrives.

@@ -49,8 +49,10 @@ impl Query {
         let (has_terms, pattern) = (self.has_terms(), self.take_pattern());
         let Self { bucket, range, is_exact, after, results_max, timeout, .. } = self;
         let timeout = options.index_queries.timeout(timeout);
-        let postings = engine
-            .query_index(IndexQuery { bucket, range, after, pattern, results_max, patience: timeout }, PAGE_MAX)?;
+        let postings = engine.query_index(
+            IndexQuery { after, pattern, results_max, patience: timeout, ..IndexQuery::new(bucket, range) },
+            PAGE_MAX,
+        )?;
         Ok(Results { postings, has_terms, is_exact, left: results_max.unwrap_or(usize::MAX), continuation: None })
     }
 }

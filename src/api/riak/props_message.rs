@@ -111,6 +111,7 @@ pub(crate) fn to_message(props: &BucketProps) -> RpbBucketProps {
             | Property::StatTracked(_)
             | Property::ExpireAfterMs(_)
             | Property::ExpireAtField(_)
+            | Property::Indexes(_)
             | Property::ChangesRetentionMs(_)
             | Property::Other(..)
             | Property::Unfit(_) => {}

@@ -18,7 +18,7 @@ use crate::domain::selection::{LiveCells, Selection};
 
 pub(crate) const CONDITIONS_MAX: usize = 100;
 /// The limit on the field names and operands of all conditions in an update.
-const CONDITIONS_BYTES_MAX: usize = 1024 * 1024;
+pub(crate) const CONDITIONS_BYTES_MAX: usize = 1024 * 1024;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Condition {

@@ -8,6 +8,7 @@ use crate::domain::cell::{Cell, CounterShare, Element, FieldKind, FieldName, Pat
 use crate::domain::dot::Dot;
 use crate::domain::hll::Sketch;
 use crate::domain::selection::LiveCells;
+use crate::domain::selection::Observation;
 use crate::domain::tag::{Tag, TypedValue};
 
 /// A part of a value. Members and fields come in order: by bytes, and then by kind.
@@ -61,6 +62,11 @@ pub trait ValueSink {
 
     /// Takes the tag of the [register](Part::Register) that follows, if it has one.
     fn take_tag(&mut self, _tag: Tag) {}
+
+    /// Set if the reader must also keep some of the cells from which it makes the value.
+    fn observation(&mut self) -> Option<&mut Observation> {
+        None
+    }
 
     /// How many more bytes it can take. `None` if it has no limit, or has taken a part that it cannot represent.
     fn room_bytes(&self) -> Option<usize> {

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{CHANGES_RETENTION_MS, EXPIRE_AFTER_MS, EXPIRE_AT_FIELD, Property, Reason};
+use super::{CHANGES_RETENTION_MS, EXPIRE_AFTER_MS, EXPIRE_AT_FIELD, INDEXES, Property, Reason};
+use crate::domain::query::definition::Definitions;
 use crate::support::erlang::json;
 
 /// A year. On Cassandra, one partition has a row for each minute of the retention.
@@ -23,6 +24,7 @@ pub struct Extensions {
     pub(crate) expire_at_field: Option<String>,
     /// How long the change feed keeps its entries. Zero turns the feed off.
     pub(crate) changes_retention_ms: Option<u64>,
+    pub(crate) indexes: Option<Definitions>,
     /// Properties without effect, with their values as JSON.
     pub(crate) inert: Stored,
 }
@@ -40,6 +42,10 @@ impl Property {
                 "expire_at_field must be the name of a field, or an empty string to disable deadlines",
             ),
             CHANGES_RETENTION_MS => (json.parse().ok().map(Self::ChangesRetentionMs), RETENTION_RULE),
+            INDEXES => {
+                let invalid = |reason| Reason::Text(format!("indexes is invalid: {reason}"));
+                return Definitions::parse(json).map(Self::Indexes).map_err(invalid);
+            }
             _ => return Ok(Self::Other(name.to_owned(), json.to_owned())),
         };
         property.ok_or_else(|| Reason::Text(rule.into()))
@@ -59,6 +65,7 @@ impl Extensions {
             Property::ExpireAfterMs(ms) => self.expire_after_ms = Some(ms),
             Property::ExpireAtField(name) => self.expire_at_field = Some(name),
             Property::ChangesRetentionMs(ms) => self.changes_retention_ms = Some(ms),
+            Property::Indexes(indexes) => self.indexes = Some(indexes),
             Property::Other(name, json) => drop(self.inert.insert(name, json)),
             _ => {}
         }
@@ -88,12 +95,13 @@ impl From<Stored> for Extensions {
 
 impl From<Extensions> for Stored {
     fn from(extensions: Extensions) -> Self {
-        let Extensions { expire_after_ms, expire_at_field, changes_retention_ms, mut inert } = extensions;
+        let Extensions { expire_after_ms, expire_at_field, changes_retention_ms, indexes, mut inert } = extensions;
         let field = expire_at_field.and_then(|name| json::render(&Property::ExpireAtField(name).to_term()).ok());
         let typed = [
             (EXPIRE_AFTER_MS, expire_after_ms.map(|ms| ms.to_string())),
             (EXPIRE_AT_FIELD, field),
             (CHANGES_RETENTION_MS, changes_retention_ms.map(|ms| ms.to_string())),
+            (INDEXES, indexes.map(|indexes| indexes.to_json())),
         ];
         inert.extend(typed.into_iter().filter_map(|(name, json)| Some((name.to_owned(), json?))));
         inert

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{BucketProps, CHANGES_RETENTION_MS, EXPIRE_AFTER_MS, EXPIRE_AT_FIELD, Property, PropsChange};
+use super::{BucketProps, CHANGES_RETENTION_MS, EXPIRE_AFTER_MS, EXPIRE_AT_FIELD, INDEXES, Property, PropsChange};
 use crate::support::sorting::CollectTree;
 
 const SEARCH_INDEX: &str = "search_index";
@@ -21,7 +21,7 @@ pub(crate) enum Inherits {
 
 /// Whether Riak lacks a property.
 fn is_extension(property: &Property) -> bool {
-    [EXPIRE_AFTER_MS, EXPIRE_AT_FIELD, CHANGES_RETENTION_MS].contains(&property.name())
+    [EXPIRE_AFTER_MS, EXPIRE_AT_FIELD, CHANGES_RETENTION_MS, INDEXES].contains(&property.name())
 }
 
 /// Whether a property follows the type until it is set on the bucket itself.
@@ -68,6 +68,11 @@ impl Inherits {
         }
     }
 
+    /// Whether a change of the type's indexes reaches a bucket with these properties.
+    pub(crate) fn has_indexes(&self, of_bucket: &BucketProps, of_type: &BucketProps) -> bool {
+        !self.own(of_bucket, of_type).contains(INDEXES)
+    }
+
     /// Treats the bucket's properties as a copy, except for `search_index`.
     pub(crate) fn detached(&self) -> Self {
         if self.has_search_index() { Self::SearchIndex } else { Self::Nothing }
@@ -86,8 +91,8 @@ impl Inherits {
             own.insert(name.to_owned());
             own.extend(is_equal(name).then(|| possibly_copied(name)));
         }
-        if is_equal(CHANGES_RETENTION_MS) {
-            own.remove(CHANGES_RETENTION_MS);
+        for name in [CHANGES_RETENTION_MS, INDEXES].into_iter().filter(|name| is_equal(name)) {
+            own.remove(name);
         }
         if self.has_search_index() {
             own.remove(SEARCH_INDEX);

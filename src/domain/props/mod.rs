@@ -16,6 +16,7 @@ use super::datatype::DataType;
 use super::hll;
 use super::key::BucketName;
 use super::quorum::Quorum;
+use crate::domain::query::definition::Definition;
 
 pub(crate) use self::error::{PropertyError, PropsError, Reason};
 pub(crate) use self::extensions::Extensions;
@@ -29,6 +30,8 @@ pub(crate) const HLL_PRECISION_DEFAULT: u32 = 14;
 
 pub(crate) const EXPIRE_AFTER_MS: &str = "expire_after_ms";
 pub(crate) const EXPIRE_AT_FIELD: &str = "expire_at_field";
+/// The property that declares indexes on the fields of maps.
+pub(crate) const INDEXES: &str = "indexes";
 pub(crate) const CHANGES_RETENTION_MS: &str = "changes_retention_ms";
 /// A property of Riak 3.4. It has no effect, since there is no anti-entropy.
 pub(crate) const AAE_TREE_EXCLUDE: &str = "aae_tree_exclude";
@@ -212,6 +215,17 @@ impl BucketProps {
         self.extensions.expire_at_field.as_ref().map(String::as_bytes).filter(|name| !name.is_empty())
     }
 
+    /// The indexes on fields, with their names.
+    #[inline]
+    pub(crate) fn indexes(&self) -> impl Iterator<Item = (&String, &Definition)> {
+        self.extensions.indexes.iter().flat_map(|indexes| &indexes.0)
+    }
+
+    #[inline]
+    pub(crate) fn has_unique_index(&self) -> bool {
+        self.extensions.indexes.as_ref().is_some_and(|indexes| indexes.0.values().any(|index| index.unique))
+    }
+
     /// How long the change feed keeps its entries, if there is to be one.
     pub(crate) fn changes_retention(&self) -> Option<Duration> {
         self.extensions.changes_retention_ms.filter(|ms| *ms > 0).map(Duration::from_millis)
@@ -323,6 +337,7 @@ impl BucketProps {
             Property::StatTracked(value) => self.stat_tracked = Some(value),
             Property::ExpireAfterMs(_)
             | Property::ExpireAtField(_)
+            | Property::Indexes(_)
             | Property::ChangesRetentionMs(_)
             | Property::Other(..) => self.extensions.set(property),
             Property::Unfit(_) => {}

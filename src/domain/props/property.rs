@@ -4,7 +4,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::error::PropertyError;
-use super::{AAE_TREE_EXCLUDE, BucketProps, CHANGES_RETENTION_MS, EXPIRE_AFTER_MS, EXPIRE_AT_FIELD};
+use super::{AAE_TREE_EXCLUDE, BucketProps, CHANGES_RETENTION_MS, EXPIRE_AFTER_MS, EXPIRE_AT_FIELD, INDEXES};
+use crate::domain::query::definition::Definitions;
 use crate::domain::quorum::Quorum;
 
 /// One property's new value.
@@ -45,6 +46,7 @@ pub enum Property {
     ExpireAfterMs(u64),
     ExpireAtField(String),
     ChangesRetentionMs(u64),
+    Indexes(Definitions),
     /// A property without effect: its name, and its value as JSON.
     Other(String, String),
     /// A property with a value that no bucket can have.
@@ -55,7 +57,7 @@ pub enum Property {
 const OVERHEAD_BYTES: usize = 64;
 
 /// The known properties that records store among the extensions.
-const KNOWN_OTHERS: [&str; 4] = [EXPIRE_AFTER_MS, EXPIRE_AT_FIELD, CHANGES_RETENTION_MS, AAE_TREE_EXCLUDE];
+const KNOWN_OTHERS: [&str; 5] = [EXPIRE_AFTER_MS, EXPIRE_AT_FIELD, CHANGES_RETENTION_MS, INDEXES, AAE_TREE_EXCLUDE];
 
 /// The remaining properties that have no value in the default type.
 const WITHOUT_DEFAULT: [&str; 7] =
@@ -74,6 +76,7 @@ impl Property {
             Self::ChashKeyfun(function) | Self::Linkfun(function) => of_function(function),
             Self::Backend(name) | Self::SearchIndex(name) | Self::Datatype(name) => name.len(),
             Self::ExpireAtField(name) => name.len(),
+            Self::Indexes(indexes) => indexes.to_json().len(),
             Self::Other(name, value) => name.len() + value.len(),
             _ => 0,
         };
@@ -132,6 +135,7 @@ impl Property {
             Self::StatTracked(_) => "stat_tracked",
             Self::ExpireAfterMs(_) => EXPIRE_AFTER_MS,
             Self::ExpireAtField(_) => EXPIRE_AT_FIELD,
+            Self::Indexes(_) => INDEXES,
             Self::ChangesRetentionMs(_) => CHANGES_RETENTION_MS,
             Self::Other(name, _) => name,
             Self::Unfit(error) => &error.property,

@@ -2,7 +2,7 @@
 
 use super::error::{PropertyError, PropsError, Reason};
 use super::extensions::{CHANGES_RETENTION_MS_MAX, RETENTION_RULE};
-use super::{BucketProps, EXPIRE_AT_FIELD, HLL_PRECISION_DEFAULT, Property, REGISTER_SUFFIX};
+use super::{BucketProps, EXPIRE_AT_FIELD, HLL_PRECISION_DEFAULT, INDEXES, Property, REGISTER_SUFFIX};
 use crate::domain::datatype::DataType;
 use crate::domain::hll;
 use crate::domain::quorum::Quorum;
@@ -121,6 +121,9 @@ impl BucketProps {
         }
         if let Some(reason) = self.refused_deadline_field(kind) {
             errors.push(PropertyError::new(EXPIRE_AT_FIELD, Reason::Text(format!("{EXPIRE_AT_FIELD} {reason}"))));
+        }
+        if self.indexes().next().is_some() && (kind != Kind::DataType || self.data_type() != Some(DataType::Map)) {
+            errors.push(PropertyError::new(INDEXES, Reason::Text("indexes requires a bucket type of maps".into())));
         }
         errors.reverse();
         if errors.is_empty() { Ok(self) } else { Err(PropsError(errors)) }

@@ -59,6 +59,7 @@ impl Property {
             Self::SyncOnWrite(when) => Term::atom(when.name()),
             Self::ExpireAfterMs(ms) | Self::ChangesRetentionMs(ms) => Term::Integer((*ms).into()),
             Self::ExpireAtField(name) => Term::binary(name.as_bytes()),
+            Self::Indexes(indexes) => Self::Other(String::new(), indexes.to_json()).to_term(),
             Self::Other(_, value) => {
                 json::parse(value.as_bytes(), usize::MAX).unwrap_or_else(|_| Term::binary(value.as_bytes()))
             }

@@ -1,4 +1,4 @@
-//! Stores the [rules of the expiry queue](crate::domain::expiry_rules) that the properties call for.
+//! Stores the [rules](crate::domain::expiry_rules) that the properties call for.
 
 use std::sync::Arc;
 
@@ -10,7 +10,35 @@ use crate::domain::dot::Time;
 use crate::domain::expiry_rules::{Policy, Rule, Rules, Scope};
 use crate::domain::key::DEFAULT_TYPE;
 use crate::domain::props::BucketProps;
+use crate::domain::query::definition::{Definition, FieldIndex};
 use crate::support::receipt::{Receipt, StoreError};
+
+/// What the properties of a scope call for.
+#[derive(Clone, Default, PartialEq)]
+struct Wanted {
+    policy: Policy,
+    indexes: Vec<Definition>,
+}
+
+impl Wanted {
+    fn of(rule: &Rule) -> Self {
+        Self { policy: rule.policy.clone(), indexes: rule.indexes.iter().map(|it| it.definition.clone()).collect() }
+    }
+
+    /// An index keeps its id, and so its entries, as long as the scope has one with the same fields.
+    fn into_rule(self, scope: &Scope, rules: &Rules, now: Time) -> Rule {
+        let (previous, mut serial) = (rules.applying_in(scope), now.0.max(rules.latest + 1));
+        let old = previous.map_or(&[][..], |rule| &rule.indexes);
+        let index = |definition: Definition| {
+            let kept = old.iter().find(|index| index.definition.fields == definition.fields);
+            serial += u64::from(kept.is_none());
+            FieldIndex { id: kept.map_or(serial, |index| index.id), definition }
+        };
+        let indexes = self.indexes.into_iter().map(index).collect();
+        let had_indexes = !old.is_empty() || previous.is_some_and(|rule| rule.had_indexes);
+        Rule { scope: scope.clone(), policy: self.policy, serial, indexes, had_indexes }
+    }
+}
 
 impl Buckets {
     pub(in crate::engine) fn expiry_rules(&self) -> Arc<Rules> {
@@ -18,28 +46,39 @@ impl Buckets {
     }
 
     /// Writes the rules that differ from the properties. The rules up to the serial number `built` have their entries.
-    /// Returns the number of scopes that were compared.
-    pub(in crate::engine) async fn update_expiry_rules(
+    /// Without `policy_of`, the policies stay. Returns the number of scopes that were compared.
+    pub(in crate::engine) async fn update_rules(
         &self,
-        policy_of: impl Fn(&BucketProps) -> Policy + Send,
+        policy_of: Option<impl Fn(&BucketProps) -> Policy + Send>,
         built: u64,
         now: Time,
     ) -> Result<usize, StoreError> {
-        let scopes = self.shared.known().expiry_scopes();
-        let policy = |props: Option<Arc<BucketProps>>| props.map(|props| policy_of(&props)).unwrap_or_default();
+        let mut scopes = self.shared.known().expiry_scopes();
+        scopes.extend(self.pending_scope().filter(|pending| !scopes.contains(pending)));
         let mut changes = Vec::new();
         let rules = self.expiry_rules();
-        for scope in &scopes {
-            let of_type = policy(self.type_props(&scope.bucket_type));
-            let (wanted, inherited) = match scope.bucket_name() {
-                Some(bucket) => (policy(self.props(&bucket)), of_type),
-                None => (of_type, Policy::default()),
+        let wanted_in = |scope: &Scope| {
+            let props = scope.bucket_name().map_or_else(|| self.type_props(&scope.bucket_type), |it| self.props(&it));
+            let policy = match &policy_of {
+                Some(policy_of) => props.map(|props| policy_of(&props)),
+                None => rules.applying_in(scope).map(|rule| rule.policy.clone()),
             };
+            Wanted { policy: policy.unwrap_or_default(), indexes: self.wanted_indexes(scope) }
+        };
+        for scope in &scopes {
+            let of_type = Scope { bucket: None, ..scope.clone() };
+            let inherited = if scope.bucket.is_some() { wanted_in(&of_type) } else { Wanted::default() };
+            let wanted = wanted_in(scope);
             match rules.own(scope) {
-                own if *own.map_or(&inherited, |rule| &rule.policy) != wanted => changes.push((scope, Some(wanted))),
+                own if own.map_or_else(|| inherited.clone(), |rule| Wanted::of(rule)) != wanted => {
+                    changes.push((scope, Some(wanted)));
+                }
                 // The latest rule stays, so that serial numbers keep increasing.
                 Some(own)
-                    if scope.bucket.is_some() && wanted == inherited && own.serial <= built.min(rules.latest - 1) =>
+                    if scope.bucket.is_some()
+                        && wanted == inherited
+                        && own.indexes == rules.own(&of_type).map_or(&[][..], |rule| &rule.indexes)
+                        && own.serial <= built.min(rules.latest - 1) =>
                 {
                     changes.push((scope, None));
                 }
@@ -47,8 +86,19 @@ impl Buckets {
             }
         }
         drop(policy_of);
-        for (scope, policy) in changes {
-            let written = self.write_rule(scope, policy, rules.own(scope).map(|rule| rule.serial), now).await;
+        // A bucket that keeps an index of its type takes the index over before the type drops it.
+        changes.sort_by_key(|(scope, wanted)| {
+            scope.bucket.is_none() || wanted.as_ref().is_none_or(|it| it.indexes.is_empty())
+        });
+        let has_indexes = |scope| rules.applying_in(scope).is_some_and(|rule| !rule.indexes.is_empty());
+        if let Some(records) = self.shared.store.mode().shared_records()
+            && changes.iter().any(|(scope, _)| has_indexes(scope))
+        {
+            // No server may query an index after a write has stopped maintaining it.
+            records.propagate().await;
+        }
+        for (scope, wanted) in changes {
+            let written = self.write_rule(scope, wanted, rules.own(scope).map(|rule| rule.serial), now).await;
             if let Err(StoreError::Overtaken) = written {
                 self.shared.reload().await?;
             }
@@ -62,7 +112,7 @@ impl Buckets {
     async fn write_rule(
         &self,
         scope: &Scope,
-        policy: Option<Policy>,
+        wanted: Option<Wanted>,
         replaced: Option<u64>,
         now: Time,
     ) -> Result<(), StoreError> {
@@ -71,7 +121,7 @@ impl Buckets {
         if rules.own(scope).map(|rule| rule.serial) != replaced {
             return Ok(());
         }
-        let rule = policy.map(|policy| Rule { scope: scope.clone(), policy, serial: now.0.max(rules.latest + 1) });
+        let rule = wanted.map(|wanted| wanted.into_rule(scope, &rules, now));
         let value = rule.as_ref().map(serde_json::to_vec).transpose();
         let value = value.map_err(|error| StoreError::failed(error.to_string()))?.map(Bytes::from);
         let since = Some(self.shared.known().version);

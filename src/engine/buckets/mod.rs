@@ -2,8 +2,10 @@
 //! store before it takes effect.
 
 mod creation;
+mod declarations;
 mod epochs;
 mod expiry_rules;
+mod indexes;
 mod inheritance;
 mod ready_made;
 mod records;
@@ -75,6 +77,7 @@ pub struct Buckets {
     name_size_bytes_max: usize,
     default_props: Arc<BucketProps>,
     shared: Arc<Shared>,
+    pub(super) declarations: declarations::Declarations,
 }
 
 /// The properties of one moment.
@@ -201,7 +204,13 @@ impl Buckets {
         let known = RwLock::new(known);
         let shared = Arc::new(Shared { store, known, changing: Arc::default(), changed: watch::Sender::new(()) });
         task::spawn("the bucket property reload task", follow(changes, Arc::downgrade(&shared)));
-        Ok(Self { n_val_default, name_size_bytes_max, default_props: Arc::new(default_props), shared })
+        Ok(Self {
+            n_val_default,
+            name_size_bytes_max,
+            default_props: Arc::new(default_props),
+            shared,
+            declarations: Default::default(),
+        })
     }
 
     /// Takes in all changes that other servers have acknowledged.
@@ -230,6 +239,7 @@ impl Buckets {
         &self,
         mut decide: impl FnMut() -> Result<Option<Change>, E> + Send + Sync,
     ) -> Result<(), E> {
+        let _declaring = self.prepare_indexes(&mut decide).await?;
         self.change_here(&mut decide).await?;
         if let Some(records) = self.shared.store.mode().shared_records() {
             records.propagate().await;

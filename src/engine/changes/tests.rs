@@ -170,8 +170,14 @@ async fn entries_last_for_their_retention_and_then_leave_one_row() {
     assert!(late.catch_up(&first, 1000).await.unwrap_err().to_string().contains("already been removed"));
     let mut rows = 0;
     for partition in first.cluster.own_partitions() {
-        let query =
-            Query { partition, rows: Slice::of(vec![SECTION]), among: Vec::new(), page_rows_max: 1000, after: None };
+        let query = Query {
+            partition,
+            rows: Slice::of(vec![SECTION]),
+            among: Vec::new(),
+            page_rows_max: 1000,
+            after: None,
+            is_reversed: false,
+        };
         rows += first.link.read(query, Consistency::Quorum, MINUTE).await.unwrap().rows.len();
     }
     assert_eq!(rows, 1);

@@ -23,9 +23,11 @@ use super::{EngineError, SyncOnDrop};
 use crate::domain::datatype::UpdateError;
 use crate::domain::datatype::condition::Conditions;
 use crate::domain::datatype::value::ValueSink;
+use crate::domain::delta::Delta;
 use crate::domain::expiry::Expiry;
 use crate::domain::object::ObjectError;
 use crate::domain::precondition::Unmet;
+use crate::domain::query::entries::MEMBERS_MAX;
 use crate::domain::quorum::Level;
 use crate::domain::refusal::{FinalRefusal, Reason};
 use crate::domain::selection::{LiveCells, Selection};
@@ -180,7 +182,7 @@ impl<'a> Coordinator<'a> {
         let Write { engine, name, props, demand, .. } = *write;
         self.sync = engine.inner.sync_on_write(props, write.guarantees.sync_on_write, receipt);
         let selections = select(write, change, self.assumes_alive);
-        let (mut ending, mut latest) = (None, None);
+        let (mut ending, mut latest, mut kept) = (None, None, None);
         let resolve = |seen: LiveCells| {
             if self.assumes_alive && may_have_expired(write, &seen) {
                 return Ok(None);
@@ -192,6 +194,9 @@ impl<'a> Coordinator<'a> {
                 }
                 Ok(delta) => {
                     ending = Some(if delta.is_some() { Ending::Written } else { Ending::Unchanged });
+                    if may_meet_expired_duplicate(write) {
+                        kept = delta.clone().map(Box::new);
+                    }
                     Ok(delta)
                 }
                 Err(unmet) => {
@@ -201,12 +206,15 @@ impl<'a> Coordinator<'a> {
             }
         };
         let race = if write.kind.is_update() { None } else { engine.race(name, props) };
-        let written = match write.kind {
+        let mut written = match write.kind {
             Kind::Update => {
                 engine.inner.update_once(name, selections, demand, self.key.attempt(), receipt, resolve).await
             }
             _ => engine.inner.overwrite(name, selections, demand, self.key.attempt(), receipt, resolve).await,
         };
+        if let Some(delta) = kept.filter(|_| written.is_err()) {
+            written = Box::pin(self.retry_duplicate(write, &delta, written, receipt)).await;
+        }
         if let Some(race) = race {
             Box::pin(race.end(written.as_ref().copied(), demand)).await;
         }
@@ -229,6 +237,25 @@ impl<'a> Coordinator<'a> {
             Box::pin(engine.inner.use_key(&mut self.key, None, receipt)).await?;
         }
         Ok(ending)
+    }
+
+    /// Commits a delta again for as long as a unique index refuses it because of a map that has expired.
+    async fn retry_duplicate(
+        &mut self,
+        Write { engine, name, demand, .. }: &Write<'a>,
+        delta: &Delta,
+        mut written: Result<bool, EngineError>,
+        receipt: &mut Receipt,
+    ) -> Result<bool, EngineError> {
+        for _ in 0..MEMBERS_MAX {
+            match &written {
+                Err(error) if engine.inner.has_freed_duplicate(error, &[name]).await? => {}
+                _ => break,
+            }
+            let resolve = |_| Ok(Some(delta.clone()));
+            written = engine.inner.update_once(name, Vec::new(), *demand, self.key.attempt(), receipt, resolve).await;
+        }
+        written
     }
 
     /// Copies the write to other datacenters, if its quorum includes their replicas.
@@ -272,11 +299,20 @@ async fn prepare(
     change: &mut (impl Change + ?Sized),
     receipt: &mut Receipt,
 ) -> Result<(), EngineError> {
+    if write.props.has_unique_index() && write.kind.is_update() {
+        Box::pin(write.engine.inner.await_unique_indexes(&write.name.bucket, write.props, write.demand.timeout))
+            .await?;
+    }
     if write.has_riak_context() {
         Box::pin(write.translate_contexts(receipt)).await?;
         write.decode_context()?;
     }
     if let Some(preparing) = change.prepare(write) { preparing.await } else { Ok(()) }
+}
+
+#[inline]
+fn may_meet_expired_duplicate(write: &Write<'_>) -> bool {
+    write.expiry.is_on() && write.props.has_unique_index()
 }
 
 /// The cells that a write reads under its object's lock.
@@ -307,7 +343,12 @@ fn final_reason(refusal: Result<&Unmet, &EngineError>) -> Option<Reason> {
         Err(EngineError::Update(UpdateError::MemberNotPresent(_) | UpdateError::FieldNotPresent(_))) => {
             Some(Reason::NotPresent)
         }
-        Err(EngineError::UpdateLimit(_) | EngineError::Object(ObjectError::TooLarge(_))) => Some(Reason::OverLimit),
+        Err(EngineError::Store(StoreError::Duplicate(_))) => Some(Reason::Conflict),
+        Err(
+            EngineError::UpdateLimit(_)
+            | EngineError::Object(ObjectError::TooLarge(_))
+            | EngineError::Store(StoreError::ManyMembers { .. }),
+        ) => Some(Reason::OverLimit),
         Err(error @ (EngineError::Document(_) | EngineError::InvalidDeadline(_))) => Some(match error.class() {
             ErrorClass::WrongType => Reason::WrongType,
             ErrorClass::OverLimit => Reason::OverLimit,

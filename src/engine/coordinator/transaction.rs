@@ -6,14 +6,14 @@ use std::pin::pin;
 use std::time::Duration;
 
 use super::change::{Kind, Planned, Size};
-use super::{final_reason, prepare, refused_before, select};
+use super::{final_reason, may_meet_expired_duplicate, prepare, refused_before, select};
 use crate::domain::datatype::condition::Conditions;
 use crate::domain::delta::Delta;
 use crate::domain::dot::Time;
 use crate::domain::idempotency::UsedKey;
 use crate::domain::imported::{Generation, generation_of};
-use crate::domain::key::ObjectName;
 use crate::domain::precondition::Unmet;
+use crate::domain::query::entries::MEMBERS_MAX;
 use crate::domain::refusal::{FinalRefusal, Reason};
 use crate::domain::selection::LiveCells;
 use crate::engine::expiry::Removal;
@@ -191,10 +191,8 @@ impl<'e, 'a> Transaction<'e, 'a> {
             resolved.extend(self.resolve(entry, receipt).await?);
         }
         let written: Vec<_> = resolved.iter().map(|it| (&self.entries[it.entry].write, it.imported)).collect();
-        let name = |entry: usize| self.entries[entry].write.name.clone();
-        let deltas: Vec<(ObjectName, Delta)> = resolved.into_iter().map(|it| (name(it.entry), it.delta)).collect();
         let key = key.map(|KeyedWrite { id, fingerprint, .. }| UsedKey { id, fingerprint, time: inner.clock.now() });
-        inner.commit_together(deltas, key, ROWS_BYTES_MAX, receipt)?;
+        self.commit_resolved(resolved, key, receipt).await?;
         for (write, imported) in written {
             if let Some(imported) = imported {
                 inner.note_written(write.name, imported, receipt).await?;
@@ -204,6 +202,31 @@ impl<'e, 'a> Transaction<'e, 'a> {
             }
         }
         Ok(now)
+    }
+
+    async fn commit_resolved(
+        &self,
+        resolved: Vec<Resolved>,
+        key: Option<UsedKey>,
+        receipt: &mut Receipt,
+    ) -> Result<(), Aborted> {
+        let inner = &self.engine.inner;
+        let entries: Vec<_> = resolved.iter().map(|it| it.entry).collect();
+        let names: Vec<_> = entries.iter().map(|entry| self.entries[*entry].write.name).collect();
+        let mut deltas: Vec<_> =
+            resolved.into_iter().zip(&names).map(|(it, name)| ((*name).clone(), it.delta)).collect();
+        let mut retries =
+            if self.entries.iter().any(|it| may_meet_expired_duplicate(&it.write)) { MEMBERS_MAX } else { 0 };
+        loop {
+            let sent = if retries > 0 { deltas.clone() } else { std::mem::take(&mut deltas) };
+            let Err(error) = inner.commit_together(sent, key, ROWS_BYTES_MAX, receipt) else { return Ok(()) };
+            if retries == 0 || !inner.has_freed_duplicate(&error, &names).await? {
+                let write =
+                    if let EngineError::Store(StoreError::Duplicate(it)) = &error { Some(it.write) } else { None };
+                return Err(Aborted { entry: write.map(|write| entries[write]), reason: Err(error) });
+            }
+            retries -= 1;
+        }
     }
 
     /// Chooses one time for all objects, and removes those that have expired by then. The others count as alive.

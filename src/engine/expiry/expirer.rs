@@ -24,6 +24,16 @@ pub(in crate::engine) fn start(inner: &Arc<Inner>) -> AbortOnDropHandle<()> {
     }))
 }
 
+/// Starts a task that builds indexes once a write or a declaration waits for one. It leaves the expiry alone.
+pub(in crate::engine) fn start_for_indexes(inner: &Arc<Inner>) -> AbortOnDropHandle<()> {
+    let (wanted, rebuilding) =
+        (inner.index_work_wanted.clone(), rebuild::run(Arc::downgrade(inner), inner.buckets.changes()));
+    AbortOnDropHandle::new(task::spawn("the build of indexes", async move {
+        wanted.notified().await;
+        rebuilding.await;
+    }))
+}
+
 async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
     // The serial number of the latest rule, and whether a feed waits for removals.
     let mut known = (0, false);

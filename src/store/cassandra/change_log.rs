@@ -20,7 +20,7 @@ use super::requests::{Effort, Merged, READ_TIME, Requests, Stream};
 use super::rows::section;
 use super::sections::CHANGES;
 use crate::domain::dot::Time;
-use crate::domain::expiry_rules::Rule;
+use crate::domain::expiry_rules::{Rule, Rules};
 use crate::domain::feed::{BucketId, Event, Feeds, InFeeds, Position, bucket_id, take_bucket};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::store::change_log::{ChangeLog, Entries};
@@ -96,8 +96,13 @@ impl SharedLog {
         }
     }
 
-    pub(super) fn expiry_rule(&self, bucket: &BucketName) -> Option<Arc<Rule>> {
-        self.state.lock().feeds.as_ref()?.expiry_rules.of(bucket).cloned()
+    pub(super) fn rule(&self, bucket: &BucketName) -> Option<Arc<Rule>> {
+        self.state.lock().feeds.as_ref()?.expiry_rules.applying(bucket).cloned()
+    }
+
+    /// Reads the rules from the database, because a command has no engine that knows them.
+    pub(super) async fn stored_rules(&self) -> Result<Rules, StoreError> {
+        Ok(Rules::of_records(&self.records.read().await?.records))
     }
 
     /// Writes the entries of a write. `effort` must end within one write deadline after `time`.

@@ -14,7 +14,9 @@ use super::reads::is_living;
 use super::requests::{Effort, READ_TIME, SCAN_TIME, Stream, repeated};
 use super::rows;
 use super::writer::Writer;
+use crate::domain::expiry_rules::Rules;
 use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::query::definition::FieldIndex;
 use crate::domain::selection::Selection;
 use crate::support::join::join_all;
 use crate::support::receipt::StoreError;
@@ -69,14 +71,14 @@ impl AddAssign for Checked {
 impl Writer {
     /// Checks everything in the database.
     pub(super) async fn check(&self) -> Result<Checked, StoreError> {
-        let mut all = Checked::default();
+        let (mut all, rules) = (Checked::default(), &self.changes.stored_rules().await?);
         for table in [Table::Objects, Table::Terms] {
             let mut after: Option<Bookmark> = None;
             loop {
                 let (partitions, next) = self.partitions(table, after).await?;
                 match table {
-                    Table::Objects => all += self.check_objects(&partitions).await?,
-                    _ => all += self.check_entries(&partitions).await?,
+                    Table::Objects => all += self.check_objects(&partitions, rules).await?,
+                    _ => all += self.check_entries(&partitions, rules).await?,
                 }
                 after = next;
                 if after.is_none() {
@@ -101,17 +103,17 @@ impl Writer {
         self.reader.requests.quorum_within(READ_TIME)
     }
 
-    async fn check_objects(&self, partitions: &[Partition]) -> Result<Checked, StoreError> {
+    async fn check_objects(&self, partitions: &[Partition], rules: &Rules) -> Result<Checked, StoreError> {
         let mut all = Checked::default();
         for together in partitions.chunks(TOGETHER) {
-            for checked in join_all(together.iter().map(|partition| self.check_object(partition))).await {
+            for checked in join_all(together.iter().map(|partition| self.check_object(partition, rules))).await {
                 all += checked?;
             }
         }
         Ok(all)
     }
 
-    async fn check_object(&self, partition: &Partition) -> Result<Checked, StoreError> {
+    async fn check_object(&self, partition: &Partition, rules: &Rules) -> Result<Checked, StoreError> {
         let Some(name) = whole_name(partition) else {
             return Ok(Checked { unchecked: 1, ..Checked::default() });
         };
@@ -130,12 +132,15 @@ impl Writer {
         if !changes.is_empty() {
             self.reader.requests.write(&Mutation { partition: partition.clone(), changes }, effort).await?;
         }
-        let entries = entries::of_siblings(&name, self.options.entry_shards, &siblings);
-        for Mutation { partition, changes } in entries {
+        let of_values = entries::of_siblings(&name, self.options.entry_shards, &siblings);
+        let of_fields = self.wanted_rows(&name, rules).await?;
+        // An entry of a field can have any actor, which is the last part of its row.
+        let entries = of_values.into_iter().map(|it| (it, 0)).chain(of_fields.into_iter().map(|it| (it, 1)));
+        for (Mutation { partition, changes }, free_parts) in entries {
             let mut missing = Vec::new();
             for change in changes {
                 let Change::Put { row, .. } = &change else { continue };
-                let stored = Stream::new(partition.clone(), Slice::of(row.clone()), 1);
+                let stored = Stream::new(partition.clone(), Slice::of(row[..row.len() - free_parts].to_vec()), 1);
                 if self.reader.requests.rows(stored, effort).await?.is_empty() {
                     missing.push(change);
                 }
@@ -148,7 +153,7 @@ impl Writer {
         Ok(checked)
     }
 
-    async fn check_entries(&self, partitions: &[Partition]) -> Result<Checked, StoreError> {
+    async fn check_entries(&self, partitions: &[Partition], rules: &Rules) -> Result<Checked, StoreError> {
         let mut all = Checked::default();
         for partition in partitions {
             let Some((bucket, index)) = whole_index(partition) else {
@@ -160,7 +165,7 @@ impl Writer {
                 stream.go_on(&self.reader.requests, self.effort_to_check()).await?;
                 let rows: Vec<Row> = stream.rows.drain(..).collect();
                 for together in rows.chunks(TOGETHER) {
-                    let removals = together.iter().map(|row| self.removal_of_left_over(&bucket, index, row));
+                    let removals = together.iter().map(|row| self.removal_of_left_over(&bucket, index, row, rules));
                     let removals: Result<Vec<_>, _> = join_all(removals).await.into_iter().collect();
                     let changes: Vec<Change> = removals?.into_iter().flatten().collect();
                     all.entries += together.len() as u64;
@@ -181,14 +186,19 @@ impl Writer {
         bucket: &BucketName,
         index: &Bytes,
         row: &Row,
+        rules: &Rules,
     ) -> Result<Option<Change>, StoreError> {
         let Some(time) = row.columns[0].as_ref().map(|column| column.time) else { return Ok(None) };
         if later(time, self.options.name_cleaned_after) > self.reader.requests.clock.wall() {
             return Ok(None);
         }
         let name = ObjectName { bucket: bucket.clone(), key: entries::key_of(row)? };
-        let siblings = self.reader.stored_siblings(&name, self.reader.everywhere(self.effort_to_check())?).await?;
-        let has_value = entries::value_time(index, row, &siblings)?.is_some();
+        let has_value = if let Some(id) = FieldIndex::id_in(index) {
+            !self.is_left_over(&name, (id, row), rules).await?
+        } else {
+            let siblings = self.reader.stored_siblings(&name, self.reader.everywhere(self.effort_to_check())?).await?;
+            entries::value_time(index, row, &siblings)?.is_some()
+        };
         Ok((!has_value).then(|| milestones::delete_row(row.key.clone(), time)))
     }
 }

@@ -122,6 +122,8 @@ pub struct Query {
     /// If this is not empty, only the rows whose next part is one of these are returned. The bounds of the slice
     /// then apply to the part after that one.
     pub among: Vec<Part>,
+    /// Whether the rows come in reverse order.
+    pub is_reversed: bool,
     /// The greatest number of rows in a page.
     pub page_rows_max: usize,
     /// The end of the previous page.

@@ -114,7 +114,9 @@ impl Writer {
     /// Sends the mutation of an unfinished write of any server.
     pub(super) async fn replay(&self, name: &ObjectName, intent: Intent, effort: Effort) -> Result<(), StoreError> {
         let Intent { time, changes } = intent;
-        if changes.iter().any(rows::is_of_siblings) {
+        if changes.iter().any(rows::is_of_siblings)
+            || self.changes.rule(&name.bucket).is_some_and(|it| !it.indexes.is_empty())
+        {
             // The index entries of the replaced values are unknown here.
             self.unfinished.abandon(time);
         }
@@ -135,6 +137,9 @@ impl Writer {
                 self.unfinished.note_outlasting(now);
             }
             requests.write_all(&entries, effort).await?;
+        }
+        if let Some(rule) = self.changes.rule(&name.bucket) {
+            self.add_field_entries(name, &rule.indexes, effort).await?;
         }
         let (duties, event) =
             (self.changes.duties(&name.bucket, now), if exists { Event::Write } else { Event::Other });

@@ -5,6 +5,7 @@
 //! without its entries.
 
 use std::cell::LazyCell;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -16,17 +17,17 @@ use super::long_names::{NAME_BYTES_KEPT, beginning, cut, cut_name, end, partitio
 use super::milestones;
 use super::names::share_of;
 use super::reads::Reader;
-use super::requests::{Effort, Merged, Stream};
+use super::requests::{Directed, Effort, Merged, Stream};
 use super::rows::StoredSibling;
 use crate::domain::cell::{Element, Payload};
 use crate::domain::delta::Delta;
 use crate::domain::dot::{ActorId, Dot, Time};
 use crate::domain::floor::FloorTarget;
-use crate::domain::index::{IndexEntry, IndexRange, Posting, Term, TermKind};
+use crate::domain::index::{IndexEntry, IndexRange, Order, Posting, Term, TermKind};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::store::encoding::parts::{put_term, take_term};
 use crate::support::receipt::StoreError;
-use crate::support::sorting::CollectTree;
+use crate::support::sorting::{CollectTree, DynSort};
 
 /// Index entries with the actor and the time of their values.
 pub(super) type Dated = BTreeMap<(IndexEntry, ActorId), Time>;
@@ -63,12 +64,19 @@ pub(super) fn entry_changes(name: &ObjectName, shards: u16, delta: &Delta, sibli
     }
     let added = entries_of(delta);
     removed.retain(|entry, time| !kept.contains(entry) && added.get(entry) <= Some(time));
-    let put = |row, whole, time| Change::Put { row, columns: [Some(whole), None], time };
     EntryChanges {
         touched: removed.clone().into_iter().chain(added.clone()).collect_tree(),
-        added: mutations(name, shards, added, put),
-        removed: mutations(name, shards, removed, |row, _, time| milestones::delete_row(row, time)),
+        added: puts(name, shards, added),
+        removed: deletions(name, shards, removed),
     }
+}
+
+pub(super) fn puts(name: &ObjectName, shards: u16, entries: Dated) -> Vec<Mutation> {
+    mutations(name, shards, entries, |row, whole, time| Change::Put { row, columns: [Some(whole), None], time })
+}
+
+pub(super) fn deletions(name: &ObjectName, shards: u16, entries: Dated) -> Vec<Mutation> {
+    mutations(name, shards, entries, |row, _, time| milestones::delete_row(row, time))
 }
 
 /// The entries of the values that a delta puts.
@@ -84,11 +92,7 @@ fn entries_of(delta: &Delta) -> Dated {
 
 /// The entries of the current values of an object.
 pub(super) fn of_siblings(name: &ObjectName, shards: u16, siblings: &[StoredSibling]) -> Vec<Mutation> {
-    mutations(name, shards, living(siblings), |row, whole, time| Change::Put {
-        row,
-        columns: [Some(whole), None],
-        time,
-    })
+    puts(name, shards, living(siblings))
 }
 
 /// The same entries with a later time, which also restores those that were deleted.
@@ -122,7 +126,7 @@ pub(super) fn undone(
             }
         }
     }
-    mutations(name, shards, added, |row, _, time| milestones::delete_row(row, time))
+    deletions(name, shards, added)
 }
 
 fn add(dated: &mut Dated, entries: impl Iterator<Item = IndexEntry>, dot: Dot) {
@@ -151,6 +155,16 @@ fn mutations(
 
 fn partition(bucket: &BucketName, index: &Bytes, shard: u16) -> Partition {
     partition_of(Table::Terms, bucket, vec![cut_name(index).0, Part::Number(shard.into())])
+}
+
+/// The partition that has an object's entries in an index.
+pub(super) fn partition_of_key(name: &ObjectName, index: &Bytes, shards: u16) -> Partition {
+    partition(&name.bucket, index, shard_of(&name.key, shards))
+}
+
+/// The rows of all actors for an entry with a binary term.
+pub(super) fn rows_of_entry(term: &Bytes, key: &Bytes) -> Slice {
+    Slice::of([term, key].map(|name| Part::Blob(cut(name, NAME_BYTES_KEPT))).into())
 }
 
 /// Encodes a term so that the bytes have the order of the terms.
@@ -197,6 +211,10 @@ pub(super) fn key_of(row: &Row) -> Result<Bytes, StoreError> {
     term_and_key(row).map(|(_, key)| key).ok_or(DAMAGED)
 }
 
+pub(super) fn term_of(row: &Row) -> Result<Bytes, StoreError> {
+    term_and_key(row).map(|(term, _)| term).ok_or(DAMAGED)
+}
+
 /// The time of the last of the current values of an object that has this entry.
 pub(super) fn value_time(index: &Bytes, row: &Row, siblings: &[StoredSibling]) -> Result<Option<Time>, StoreError> {
     let (term, _) = term_and_key(row).ok_or(DAMAGED)?;
@@ -232,46 +250,62 @@ pub(super) async fn postings(
     reader: &Arc<Reader>,
     shards: u16,
     bucket: &BucketName,
-    range: &IndexRange,
+    (range, order): (&IndexRange, Order),
     after: Option<&Posting>,
     limit: usize,
     effort: Effort,
 ) -> Result<Vec<Posting>, StoreError> {
     let (IndexRange::Terms { index, from, to }, Some(kind)) = (range, range.term_kind()) else { return Ok(Vec::new()) };
     let mut postings = Vec::new();
-    for slice in slices(&spelled(from), &spelled(to), after) {
-        let stream = |shard| Stream::new(partition(bucket, index, shard), slice.clone(), share_of(limit, shards));
-        let mut rows = Merged::new((0..shards).map(stream).collect(), place_of);
+    for slice in slices([spelled(from), spelled(to)], order, after) {
+        let stream = |shard| {
+            Stream::new(partition(bucket, index, shard), slice.clone(), share_of(limit, shards)).in_order(order)
+        };
+        let streams = (0..shards).map(stream).collect();
+        let mut rows = match order {
+            Order::Ascending => Merged::new(streams, |row| Directed::Ascending(place_of(row))),
+            Order::Descending => Merged::new(streams, |row| Directed::Descending(Reverse(place_of(row)))),
+        };
         while postings.len() < limit {
             let rows = rows.next(&reader.requests, effort).await?;
             if rows.is_empty() {
                 break;
             }
-            let found = rows.iter().map(|row| posting(row, kind)).collect::<Result<BTreeSet<_>, _>>()?;
-            let is_wanted = |found: &Posting| range.contains(found) && after.is_none_or(|after| found > after);
-            postings.extend(found.into_iter().filter(is_wanted));
+            let mut found = rows.iter().map(|row| posting(row, kind)).collect::<Result<Vec<_>, _>>()?;
+            found.retain(|found| range.contains(found) && order.follows(found, after));
+            found.dyn_sort_by(|a, b| order.compare(a, b));
+            found.dedup();
+            postings.extend(found);
         }
     }
     postings.truncate(limit);
     Ok(postings)
 }
 
-/// The rows of a range after the last posting: first the remaining keys of its term, and then the later terms.
-fn slices(from: &Bytes, to: &Bytes, after: Option<&Posting>) -> Vec<Slice> {
-    let upper = Bound::Included(Part::Blob(end(to)));
-    let behind = |from| Slice { prefix: Vec::new(), from, to: upper.clone() };
-    let last = after.and_then(|after| Some((spelled(after.term.as_ref()?), &after.key)));
-    match last.filter(|(term, _)| term >= from) {
-        None => vec![behind(Bound::Included(Part::Blob(beginning(from))))],
-        Some((term, _)) if term.len() > NAME_BYTES_KEPT => {
-            vec![behind(Bound::Included(Part::Blob(beginning(&term))))]
+/// The rows of a range after the last posting: first the remaining keys of its term, and then the following terms.
+fn slices([from, to]: [Bytes; 2], order: Order, after: Option<&Posting>) -> Vec<Slice> {
+    let lowest = |name: &Bytes| Bound::Included(Part::Blob(beginning(name)));
+    let highest = |name: &Bytes| Bound::Included(Part::Blob(end(name)));
+    let all = Slice { prefix: Vec::new(), from: lowest(&from), to: highest(&to) };
+    // A shortened name shares its place with others, so that place is read again.
+    let starting_at = |slice: Slice, name: &Bytes| match order {
+        Order::Ascending => Slice { from: lowest(name), ..slice },
+        Order::Descending => Slice { to: highest(name), ..slice },
+    };
+    let (first, last) = if order == Order::Ascending { (&from, &to) } else { (&to, &from) };
+    match after.and_then(|after| Some((spelled(after.term.as_ref()?), &after.key))) {
+        Some((term, _)) if order.compare(&term, last).is_gt() => Vec::new(),
+        Some((term, key)) if order.compare(&term, first).is_ge() => {
+            if term.len() > NAME_BYTES_KEPT {
+                return vec![starting_at(all, &term)];
+            }
+            let same = starting_at(Slice::of(vec![Part::Blob(term.clone())]), key);
+            let beyond = Bound::Excluded(Part::Blob(term));
+            vec![
+                same,
+                if order == Order::Ascending { Slice { from: beyond, ..all } } else { Slice { to: beyond, ..all } },
+            ]
         }
-        Some((term, _)) if term > end(to) => Vec::new(),
-        Some((term, key)) => {
-            let from_key = Bound::Included(Part::Blob(beginning(key)));
-            let term = Part::Blob(term);
-            let same = Slice { prefix: vec![term.clone()], from: from_key, to: Bound::Unbounded };
-            vec![same, behind(Bound::Excluded(term))]
-        }
+        _ => vec![all],
     }
 }

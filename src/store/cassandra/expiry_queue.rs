@@ -269,4 +269,19 @@ impl ExpiryQueue for SharedQueue {
             Ok(rank.is_some_and(|(rank, _)| rank == 0).then(state))
         })
     }
+
+    fn current_rebuild_state(&self) -> StoreFuture<'_, RebuildState> {
+        Box::pin(async {
+            let found = self.requests().rows(rows::read_state(self.id), self.read_effort()).await?;
+            let mut state = RebuildState::default();
+            for (kind, known, column) in found.iter().filter_map(rows::decode_state) {
+                match kind {
+                    Kind::Progress => state.progress = Some(column.value.clone()),
+                    Kind::Gap => state.gaps.push(Gap { known, until_us: column.time.0 }),
+                    Kind::Server | Kind::Position => {}
+                }
+            }
+            Ok(state)
+        })
+    }
 }

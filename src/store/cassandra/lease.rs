@@ -33,9 +33,10 @@ const LAST_PART: u32 = 15;
 /// The holder of a retired slot. The numbers of processes are random, so none has this one.
 pub(super) const RETIRED: u128 = 0;
 
-/// The first bytes of a holder. The previous release refuses feeds and deadlines beside a holder without them.
-const HOLDER_PREFIX: u128 = (u64::from_be_bytes(*b"feedtime") as u128) << 64;
-const RANDOM_BITS: u128 = u128::MAX >> 64;
+/// The first bytes of a holder. The previous release refuses feeds and deadlines beside a holder without the first
+/// eight. The other three say that the server maintains indexes on fields.
+const HOLDER_PREFIX: u128 = u128::from_be_bytes(*b"feedtimeidx\0\0\0\0\0");
+const RANDOM_BITS: u128 = u128::MAX >> 88;
 
 /// A server that journals its writes for other datacenters sets slot versions to multiples of this.
 pub(super) const JOURNALING_STEP: u64 = 1 << 20;
@@ -363,6 +364,13 @@ impl Leases {
             slots.push(slot);
         }
         Ok(slots)
+    }
+
+    /// Whether a server of the previous release holds a lease.
+    pub(super) async fn has_older_holders(&self) -> Result<bool, DatabaseError> {
+        let is_older = |holder: u128| holder != RETIRED && holder & !RANDOM_BITS != HOLDER_PREFIX;
+        let now = self.clock.wall();
+        Ok(self.slots_of_queue().await?.iter().any(|slot| slot.bound > now && slot.holder.is_some_and(is_older)))
     }
 
     /// The slots of all servers that should write to this server's expiry queue.

@@ -51,6 +51,7 @@ mod driver;
 mod entries;
 mod expiry_queue;
 mod expiry_rows;
+mod field_entries;
 mod guards;
 mod idempotency;
 mod intent;
@@ -109,6 +110,7 @@ use self::complete_writes::Known;
 use self::database::{Database, DatabaseError, Objection};
 use self::datacenters::{Datacenters, REQUIRED_READ_TIME};
 use self::entries::postings;
+use self::field_entries::has_foreign_cells;
 use self::guards::Guards;
 use self::idempotency::key_table::KeyTable;
 use self::idempotency::reservation::Reservation;
@@ -119,6 +121,7 @@ use self::read_context::Bounds;
 use self::reads::{Found, Reader};
 use self::records::RecordKeeper;
 use self::recovery::Heartbeat;
+use self::requests::in_doubt;
 use self::requests::{Effort, READ_TIME, Requests, SCAN_TIME, repeated};
 use self::snapshot::AllObjects;
 use self::write_order::{Flight, Flights};
@@ -129,15 +132,18 @@ use crate::domain::context::CausalContext;
 use crate::domain::delta::Delta;
 use crate::domain::dot::Time;
 use crate::domain::expiry::{Expiry, Lifetime};
-use crate::domain::index::{IndexRange, Posting};
+use crate::domain::expiry_rules::{RULE_USE_MAX, Rule};
+use crate::domain::index::{IndexRange, Order, Posting};
 use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::query::entries::Affected;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::change_log::ChangeLog;
 use crate::store::expiry_queue::ExpiryQueue;
 use crate::store::used_keys::UsedKeys;
 use crate::store::{
-    Control, DatedPosting, Demand, Fence, Grant, Layout, Mode, ObjectState, Objects, OpenObject, OtherDatacenters,
-    RecordStore, Records, Recovery, Resolve, Seen, SharedRecords, SharedStore, Snapshot, Store, StoreFuture,
+    Control, DatedPosting, Demand, Fence, FieldIndexes, Grant, Layout, Mode, ObjectState, Objects, OpenObject,
+    OtherDatacenters, RecordStore, Records, Recovery, Resolve, Seen, SharedRecords, SharedStore, Snapshot, Store,
+    StoreFuture,
 };
 use crate::support::join::try_join_all;
 use crate::support::receipt::{Receipt, StoreError};
@@ -431,6 +437,9 @@ impl CassandraStore {
         key: &mut Option<Reservation>,
     ) -> Result<(), StoreError> {
         self.check_open()?;
+        let (rule, began) = (self.writer.changes.rule(&name.bucket), Instant::now());
+        let indexes = rule.as_ref().map_or(&[][..], |rule| &rule.indexes);
+        let demand = Demand { is_conditional: demand.is_conditional || !indexes.is_empty(), ..demand };
         let effort = self.effort(name, demand).await?;
         let prepared = if demand.is_conditional { self.claims.take_prepared(name) } else { None };
         let is_local = !demand.is_conditional || prepared.is_some();
@@ -439,24 +448,45 @@ impl CassandraStore {
         // A conditional write is acknowledged locally, so the next one must read every datacenter to find it.
         let consulted = self.reader.datacenters.as_ref().filter(|_| claim.is_some() && !is_local);
         let reading = consulted.map_or(Ok(effort), |datacenters| datacenters.everywhere(effort, REQUIRED_READ_TIME))?;
-        let expiry_rule = self.writer.changes.expiry_rule(&name.bucket);
-        let extended = expiry_rule.as_ref().map(|rule| [&selections[..], &rule.policy.expiry.selections()].concat());
+        let expiry_rule = rule.clone().filter(|rule| rule.policy.expiry.is_on());
+        let mut of_rule = expiry_rule.as_ref().map_or(Vec::new(), |rule| rule.policy.expiry.selections());
+        if !indexes.is_empty() {
+            of_rule.extend(Affected::all(indexes).selections());
+        }
+        let extended = (!of_rule.is_empty()).then(|| [&selections[..], &of_rule].concat());
         let found =
             in_remote_store(self.reader.find(name, extended.as_ref().unwrap_or(&selections), false, reading)).await;
         let read_error = |error| if consulted.is_some() { datacenters::unreachable(error) } else { error };
-        let found = Found { expiry_rule, ..found.map_err(read_error)? };
+        let mut found = Found { expiry_rule, ..found.map_err(read_error)? };
         let mut selected = found.cells.clone();
         if extended.is_some() {
             selected.retain(|cell| selections.iter().any(|selection| selection.takes(&cell.key)));
         }
         let delta = resolve(LiveCells::new(selected));
-        claim.as_ref().map_or(Ok(()), Claim::check)?;
-        match delta {
-            Some(delta) => {
-                self.write((flight, Guards::new(claim, key.take())), name, delta, found, (demand, effort)).await
-            }
-            None => Ok(()),
+        if let Some(delta) = delta.as_ref().filter(|_| !indexes.is_empty()) {
+            let changes = self.writer.field_changes(name, indexes, (found.cells.clone(), delta), effort);
+            let changes = Box::pin(changes).await?;
+            found.field_entries = [changes.added, changes.removed];
         }
+        claim.as_ref().map_or(Ok(()), Claim::check)?;
+        let Some(delta) = delta else { return Ok(()) };
+        // The build of a new index waits only for those writes that had nearly begun when it was declared.
+        let is_new = |current: Arc<Rule>| current.indexes.iter().any(|new| indexes.iter().all(|old| old.id != new.id));
+        if began.elapsed() > RULE_USE_MAX && self.writer.changes.rule(&name.bucket).is_some_and(is_new) {
+            return Err(StoreError::NotClaimed);
+        }
+        let is_merge = !indexes.is_empty() && has_foreign_cells(&delta);
+        let time = delta.dot.time;
+        self.write((flight, Guards::new(claim, key.take())), name, delta, found, (demand, effort)).await?;
+        if is_merge {
+            // A sweep deletes the outdated entries.
+            self.writer.unfinished.abandon(time);
+            let effort = self.writer.effort_to_check();
+            Box::pin(self.writer.add_field_entries(name, indexes, effort))
+                .await
+                .map_err(|error| in_doubt(error, true))?;
+        }
+        Ok(())
     }
 
     /// Makes a write. It completes even if the client disconnects.
@@ -531,6 +561,10 @@ impl Store for CassandraStore {
 
     fn change_log(&self) -> &dyn ChangeLog {
         &self.writer.changes
+    }
+
+    fn field_indexes(&self) -> &dyn FieldIndexes {
+        &*self.writer
     }
 
     fn expiry_queue(&self) -> &dyn ExpiryQueue {
@@ -647,6 +681,10 @@ impl SharedStore for CassandraStore {
 
     fn has_global_conditions(&self) -> bool {
         self.options.claims
+    }
+
+    fn has_older_servers(&self) -> StoreFuture<'_, bool> {
+        Box::pin(async { self.reader.leases.has_older_holders().await.map_err(|error| error.told(true)) })
     }
 
     fn has_datacenter_conflict(&self) -> bool {
@@ -795,6 +833,7 @@ impl Objects for CassandraStore {
         &'a self,
         bucket: &'a BucketName,
         range: &'a IndexRange,
+        order: Order,
         after: Option<&'a Posting>,
         limit: usize,
         _: &'a mut Receipt,
@@ -802,8 +841,12 @@ impl Objects for CassandraStore {
         let (shards, effort) = (self.options.entry_shards, Effort::LISTING);
         Box::pin(in_remote_store(async move {
             let found = match range {
-                IndexRange::Keys { .. } => self.writer.names.postings(bucket, range, after, limit, effort).await?,
-                IndexRange::Terms { .. } => postings(&self.reader, shards, bucket, range, after, limit, effort).await?,
+                IndexRange::Keys { .. } => {
+                    self.writer.names.postings(bucket, range, order, after, limit, effort).await?
+                }
+                IndexRange::Terms { .. } => {
+                    postings(&self.reader, shards, bucket, (range, order), after, limit, effort).await?
+                }
             };
             Ok(found.into_iter().map(|posting| (posting, None)).collect())
         }))

@@ -4,6 +4,7 @@
 //! and a listing checks the object of a marked name. So every object has a name at all times, although the two are in
 //! different partitions.
 
+use std::cmp::Reverse;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,9 +21,9 @@ use super::long_names::{beginning, cut_name, end, partition_of, place, shard_of}
 use super::milestones;
 use super::precautions::Precaution;
 use super::reads::Reader;
-use super::requests::{Effort, Merged, Stream};
+use super::requests::{Directed, Effort, Merged, Stream};
 use crate::domain::dot::{Dot, Time};
-use crate::domain::index::{IndexRange, Posting};
+use crate::domain::index::{IndexRange, Order, Posting};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::support::join::join_all;
 use crate::support::receipt::StoreError;
@@ -313,28 +314,35 @@ impl Names {
         &self,
         bucket: &BucketName,
         range: &IndexRange,
+        order: Order,
         after: Option<&Posting>,
         limit: usize,
         effort: Effort,
     ) -> Result<Vec<Posting>, StoreError> {
         let IndexRange::Keys { from, to } = range else { return Ok(Vec::new()) };
-        let from = match (from, after) {
-            (_, Some(after)) if range.contains(after) => Some(&after.key),
-            (Bound::Included(from) | Bound::Excluded(from), _) => Some(from),
-            (Bound::Unbounded, after) => after.map(|after| &after.key),
+        let key_of = |bound: &Bound<Bytes>| match bound {
+            Bound::Included(key) | Bound::Excluded(key) => Some(key.clone()),
+            Bound::Unbounded => None,
         };
+        let (mut from, mut to, last) = (key_of(from), key_of(to), after.map(|after| after.key.clone()));
+        match order {
+            Order::Ascending => from = from.max(last),
+            Order::Descending => to = to.into_iter().chain(last).min(),
+        }
+        if from.as_ref().zip(to.as_ref()).is_some_and(|(from, to)| from > to) {
+            return Ok(Vec::new());
+        }
         let mut slice = Slice::of(Vec::new());
-        if let Some(from) = from {
-            slice.from = Bound::Included(Part::Blob(beginning(from)));
-        }
-        if let Bound::Included(to) | Bound::Excluded(to) = to {
-            slice.to = Bound::Included(Part::Blob(end(to)));
-        }
+        slice.from = from.map_or(Bound::Unbounded, |from| Bound::Included(Part::Blob(beginning(&from))));
+        slice.to = to.map_or(Bound::Unbounded, |to| Bound::Included(Part::Blob(end(&to))));
         let page_rows = share_of(limit, self.options.shards);
         let streams = (0..self.options.shards)
-            .map(|shard| Stream::new(self.shard(bucket, shard), slice.clone(), page_rows).growing())
+            .map(|shard| Stream::new(self.shard(bucket, shard), slice.clone(), page_rows).growing().in_order(order))
             .collect();
-        let mut names = Merged::new(streams, place_of_name);
+        let mut names = match order {
+            Order::Ascending => Merged::new(streams, |row| Directed::Ascending(place_of_name(row))),
+            Order::Descending => Merged::new(streams, |row| Directed::Descending(Reverse(place_of_name(row)))),
+        };
         let mut postings = Vec::new();
         while postings.len() < limit {
             let rows = names.next(&self.reader.requests, effort).await?;
@@ -343,8 +351,8 @@ impl Names {
             }
             let mut names = listed(rows)?;
             let posting = |name: &Listed| Posting { term: None, key: name.key.clone() };
-            names.retain(|name| range.contains(&posting(name)) && after.is_none_or(|after| name.key > after.key));
-            names.dyn_sort_by(|a, b| a.key.cmp(&b.key));
+            names.retain(|name| range.contains(&posting(name)) && order.follows(&name.key, after.map(|it| &it.key)));
+            names.dyn_sort_by(|a, b| order.compare(&a.key, &b.key));
             let keys = self.living(bucket, names, effort).await?;
             postings.extend(keys.into_iter().map(|key| Posting { term: None, key }));
         }

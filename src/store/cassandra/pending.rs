@@ -83,6 +83,11 @@ impl Writer {
         }
     }
 
+    pub(super) async fn has_markers(&self, name: &ObjectName, effort: Effort) -> Result<bool, StoreError> {
+        let markers = Stream::new(rows::partition(name), Slice::of(SLOT.into()), PAGE_ROWS);
+        Ok(!self.reader.requests.rows(markers, effort).await?.is_empty())
+    }
+
     /// Finishes the conditional writes of earlier holders of the claim. With `is_final`, this also ensures that no other
     /// earlier write takes effect. Otherwise, the caller's own marker does that.
     pub(super) async fn settle_markers(

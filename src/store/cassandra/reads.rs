@@ -6,7 +6,7 @@ use bytes::Bytes;
 use tokio::sync::Semaphore;
 
 use super::complete_writes::Known;
-use super::database::{Consistency, Part, Partition, Replicas, Row, Slice};
+use super::database::{Consistency, Mutation, Part, Partition, Replicas, Row, Slice};
 use super::datacenters::{Arrived, Datacenters};
 use super::lease::Leases;
 use super::marked_presence;
@@ -86,6 +86,8 @@ pub(super) struct Found {
     pub(super) arrived: Option<Arrived>,
     /// The rule by which the cells include all that decides when the object expires.
     pub(super) expiry_rule: Option<Arc<Rule>>,
+    /// The entries that the write which has read the cells adds to the indexes on fields, and those that it removes.
+    pub(super) field_entries: [Vec<Mutation>; 2],
 }
 
 /// What selections take of the content of an object.
@@ -458,7 +460,7 @@ impl Reader {
             cells.extend(self.find_content(name, selections, &writers, effort).await?);
         }
         cells.retain(|cell| selections.iter().any(|selection| selection.takes(&cell.key)));
-        Ok(Found { cells, siblings, arrived, expiry_rule: None })
+        Ok(Found { cells, siblings, arrived, ..Found::default() })
     }
 
     /// Reads the selected cells of a large content, and the presence of selected registers.

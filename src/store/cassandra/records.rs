@@ -206,6 +206,7 @@ impl RecordKeeper {
             partition: rows::own_partition(b"records"),
             rows: rows::section(SERVERS),
             among: Vec::new(),
+            is_reversed: false,
             page_rows_max: 1,
             after: None,
         };

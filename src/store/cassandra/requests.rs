@@ -16,6 +16,7 @@ use super::milestones;
 use super::page_size::{self, FIRST_ROWS, PageSize};
 use super::read_hints::ReadHints;
 use crate::domain::dot::Time;
+use crate::domain::index::Order;
 use crate::support::join::join_all;
 use crate::support::receipt::{QuorumName, StoreError};
 use crate::support::telemetry::work;
@@ -217,13 +218,19 @@ pub(super) struct Stream {
 
 impl Stream {
     pub(super) fn new(partition: Partition, rows: Slice, page_rows: usize) -> Self {
-        let query = Query { partition, rows, among: Vec::new(), page_rows_max: page_rows, after: None };
+        let query =
+            Query { partition, rows, among: Vec::new(), is_reversed: false, page_rows_max: page_rows, after: None };
         Self { query, size: PageSize::up_to(page_rows), rows: VecDeque::new(), is_ended: false }
     }
 
     /// Limits the slice to the rows whose next part is one of these.
     pub(super) fn among(mut self, parts: Vec<Part>) -> Self {
         self.query.among = parts;
+        self
+    }
+
+    pub(super) fn in_order(mut self, order: Order) -> Self {
+        self.query.is_reversed = order == Order::Descending;
         self
     }
 
@@ -296,6 +303,13 @@ impl Stream {
             }
         }
     }
+}
+
+/// A place that sorts in either order. All places of one merge have the same variant.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Directed<P> {
+    Ascending(P),
+    Descending(std::cmp::Reverse<P>),
 }
 
 /// Merges several streams, in the order of the places of their rows.

@@ -52,6 +52,7 @@ impl Edge {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Verb {
     Select,
+    SelectReversed,
     /// Only rows whose next part is one of a list.
     SelectAmong,
     /// Which of the columns are written.
@@ -87,7 +88,11 @@ impl Statement {
     /// The statement that reads rows, and its values in their order.
     pub fn of_query(query: &Query) -> (Self, Vec<Value<'_>>) {
         let mut values: Vec<Value<'_>> = query.partition.key.iter().map(Value::Part).collect();
-        let verb = if query.among.is_empty() { Verb::Select } else { Verb::SelectAmong };
+        let verb = match (query.among.is_empty(), query.is_reversed) {
+            (true, false) => Verb::Select,
+            (true, true) => Verb::SelectReversed,
+            (false, _) => Verb::SelectAmong,
+        };
         let statement = Self::of_slice(query.partition.table, verb, &query.rows, &mut values);
         if verb == Verb::SelectAmong {
             values.push(Value::Parts(&query.among));
@@ -136,7 +141,7 @@ impl Statement {
         let Columns { table, partition, row, values } = self.table.columns();
         let table = format!("{keyspace}.{table}");
         let mut text = match self.verb {
-            Verb::Select | Verb::SelectAmong => {
+            Verb::Select | Verb::SelectReversed | Verb::SelectAmong => {
                 let dated = values.iter().map(|value| format!(",{value},WRITETIME({value})"));
                 format!("SELECT {}{} FROM {table}", row.join(","), dated.collect::<String>())
             }
@@ -161,6 +166,9 @@ impl Statement {
         let among = (self.verb == Verb::SelectAmong).then(|| format!("{next} IN ?"));
         let conditions: Vec<String> = given.chain(edges).chain(among).collect();
         let _ = write!(text, " WHERE {}", conditions.join(" AND "));
+        if self.verb == Verb::SelectReversed {
+            let _ = write!(text, " ORDER BY {} DESC", row[0]);
+        }
         text
     }
 }
@@ -186,7 +194,14 @@ mod tests {
         let place = "bucket_type=? AND bucket=? AND key=?";
         let slice =
             Slice { prefix: vec![part(2), part(7)], from: Bound::Included(part(1)), to: Bound::Excluded(part(2)) };
-        let query = |rows, among| Query { partition: partition.clone(), rows, among, page_rows_max: 1, after: None };
+        let query = |rows, among| Query {
+            partition: partition.clone(),
+            rows,
+            among,
+            is_reversed: false,
+            page_rows_max: 1,
+            after: None,
+        };
         let (whole, some) = (query(slice.clone(), Vec::new()), query(Slice::of(slice.prefix.clone()), vec![part(1)]));
         check(
             Statement::of_query(&some),

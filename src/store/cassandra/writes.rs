@@ -105,7 +105,7 @@ impl Writer {
         name: ObjectName,
         delta: Delta,
         mut guards: Guards,
-        found: Found,
+        mut found: Found,
         limits: (Consistency, Duration),
     ) -> Result<(), StoreError> {
         let reader = &self.reader;
@@ -118,12 +118,17 @@ impl Writer {
         let proof = guards.key.as_ref().map(|key| key.proof_at(delta.dot.time)).transpose()?;
         let write = self.describe(name, delta, &found, limits);
         let Write { name, delta, .. } = &write;
+        let [added, removed] = std::mem::take(&mut found.field_entries);
         let (siblings, listed) = self.read_removed(&write, found).await?;
         let has_head = delta.puts.iter().any(|cell| cell.key.is_root_presence());
         let ticket = has_head.then(|| reader.progress.begin(&reader.leases)).transpose()?;
         let Steps { mut object, mut entries } =
             self.steps(name, delta, &siblings, listed, ticket.as_ref().map(|it| it.dot))?;
         object.changes.extend(proof);
+        let has_field_entries = !(added.is_empty() && removed.is_empty());
+        added.iter().chain(&removed).try_for_each(|it| check_size(&it.partition, &it.changes))?;
+        entries.added.extend(added);
+        entries.removed.extend(removed);
         let traces = Traces::of(name, delta, &object, std::mem::take(&mut entries.touched), write.is_shown);
         if write.feeds.any() {
             // Other datacenters' feeds depend on the journal, so even a write that fails must have its journal entry.
@@ -144,6 +149,10 @@ impl Writer {
             (Ok(is_begun), Err(error)) => Err(in_doubt(error, is_begun).into()),
             (Err(error), _) => Err(error.into()),
         };
+        if has_field_entries && committed.is_err() {
+            // Only a sweep can tell later whether the old or the new entries are outdated.
+            self.unfinished.abandon(delta.dot.time);
+        }
         match committed {
             Ok(()) => drop((flight, ticket, guards)),
             Err(Failure::Settled(error)) => {

@@ -16,9 +16,9 @@ use crate::support::file_lock::FileLock;
 use crate::support::receipt::StoreError;
 
 /// The format of this release. Formats of later releases are refused.
-const FORMAT: &str = "ombak 6\n";
+const FORMAT: &str = "ombak 7\n";
 /// The formats whose rows this release reads as they are, but whose programs could not read the rows of this one.
-const FORMATS_EXTENDED: [&[u8]; 3] = [b"ombak 3\n", b"ombak 4\n", b"ombak 5\n"];
+const FORMATS_EXTENDED: [&[u8]; 4] = [b"ombak 3\n", b"ombak 4\n", b"ombak 5\n", b"ombak 6\n"];
 
 /// Earlier formats, whose tables were written by the engine fjall. The first one had no commit log.
 const FORMATS_MIGRATED: [&str; 2] = ["ombak 1\n", "ombak 2\n"];

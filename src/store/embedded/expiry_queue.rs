@@ -66,10 +66,7 @@ impl DuePage {
 async fn write(commits: &Commits, mut rows: ChangedRows, mut checked: DuePage) -> Result<(), StoreError> {
     let keys = rows.keys().chain(&checked.rows);
     let _permit = commits.budget.acquire(keys.map(|key| 2 * key.len() + ROW_BYTES).sum()).await;
-    let mut queue = commits.queue();
-    if let Some(refusal) = queue.is_closing.then_some(&StoreError::Closed).or(queue.refusal()) {
-        return Err(refusal.clone());
-    }
+    let mut queue = commits.writable_queue()?;
     // A write that has put the same row again may have come after the check of its object.
     let is_unchanged =
         |row: &Bytes| checked.seen >= queue.flusher.frozen_at && !queue.active.is_written_since(row, checked.seen);
@@ -109,9 +106,13 @@ impl ExpiryQueue for EmbeddedStore {
     }
 
     fn rebuild_state(&self) -> StoreFuture<'_, Option<RebuildState>> {
+        Box::pin(async { self.current_rebuild_state().await.map(Some) })
+    }
+
+    fn current_rebuild_state(&self) -> StoreFuture<'_, RebuildState> {
         let read = |view: &TreeView| {
             let progress = view.get(&row_key::own_expiry_progress().row)?.map(row_value::content).transpose()?;
-            Ok(Some(RebuildState { progress, gaps: Vec::new() }))
+            Ok(RebuildState { progress, gaps: Vec::new() })
         };
         Box::pin(async move { self.read_with(&mut Receipt::default(), read).await })
     }

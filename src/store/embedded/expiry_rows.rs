@@ -41,7 +41,7 @@ impl CurrentRules {
     }
 
     pub(super) fn of(&self, entry: &LogEntry) -> Option<Arc<Rule>> {
-        self.rules.read().of(&entry.object()?.bucket).cloned()
+        self.rules.read().applying(&entry.object()?.bucket).cloned()
     }
 }
 

@@ -28,7 +28,7 @@ impl LocalStore for EmbeddedStore {
         &self,
         deltas: Vec<(ObjectName, Delta)>,
         mut key: Option<UsedKey>,
-        rows_bytes_max: usize,
+        rows_bytes_max: Option<usize>,
         receipt: &mut Receipt,
     ) -> Result<(), StoreError> {
         let keys = usize::from(key.is_some());
@@ -40,8 +40,7 @@ impl LocalStore for EmbeddedStore {
         let mut entries: Vec<_> = deltas.into_iter().map(entry).collect();
         entries.extend(key.map(|key| LogEntry::UsedKeys(vec![key])));
         if !entries.is_empty() {
-            let position = work::in_store(|| self.commits.write_together(entries, rows_bytes_max))?;
-            receipt.note(&self.commits.watermarks, position);
+            self.note_written(work::in_store(|| self.commits.write_together(entries, rows_bytes_max)), receipt)?;
             self.used_keys.fetch_add(keys, Ordering::Relaxed);
         }
         Ok(())

@@ -11,6 +11,8 @@
 mod actors;
 mod expiry_queue;
 mod expiry_rows;
+mod field_entries;
+mod field_indexes;
 mod local;
 mod memory;
 mod open_files;

@@ -5,7 +5,7 @@ use super::objects::change;
 use super::objects::read::StoredObject;
 use super::options::RowLimits;
 use super::tree::batch::Batch;
-use super::{expiry_rows, maps, row_key, row_value};
+use super::{expiry_rows, field_entries, maps, row_key, row_value};
 use crate::domain::dot::Time;
 use crate::domain::expiry_rules::Rule;
 use crate::domain::idempotency::UsedKey;
@@ -46,7 +46,10 @@ pub(super) fn add_to(
             }
             let found = found.map_or_else(|| StoredObject::find(batch, name), Ok)?;
             if let Some(rule) = rule {
-                expiry_rows::add_entry(batch, &rule.policy, name, found.header.as_ref(), delta)?;
+                if rule.policy.expiry.is_on() {
+                    expiry_rows::add_entry(batch, &rule.policy, name, found.header.as_ref(), delta)?;
+                }
+                field_entries::add_changes(batch, &rule.indexes, name, found.header.as_ref(), delta)?;
             }
             change::apply(batch, limits, name, found, delta)?;
         }

@@ -218,7 +218,7 @@ fn change(
         })?;
         return Ok((batch.into_prepared().changes, deferred));
     }
-    let rule = entry.object().and_then(|name| rules.of(&name.bucket));
+    let rule = entry.object().and_then(|name| rules.applying(&name.bucket));
     match (prepare::add_to(&mut batch, &entry, None, limits, rule.map(Arc::as_ref)), entry.object()) {
         (Ok(()), _) => Ok((batch.into_prepared().changes, Vec::new())),
         (Err(damage @ StoreError::Damaged { .. }), Some(name)) => {

@@ -341,6 +341,17 @@ pub(super) fn indexes(bucket: &BucketName) -> Vec<u8> {
     parts(INDEXES, &[&bucket.bucket_type, &bucket.bucket])
 }
 
+pub(super) fn all_indexes() -> &'static [u8] {
+    &[INDEXES]
+}
+
+/// The bucket and the index in the whole key of an index entry.
+pub(super) fn parse_index(key: &[u8]) -> Option<(BucketName, Bytes)> {
+    let (bucket_type, rest) = take_part(key.strip_prefix(&[INDEXES])?)?;
+    let (bucket, rest) = take_part(rest)?;
+    Some((BucketName { bucket_type, bucket }, take_part(rest)?.0))
+}
+
 /// The prefix of an index.
 pub(super) fn index(bucket: &BucketName, index: &[u8]) -> Vec<u8> {
     parts(INDEXES, &[&bucket.bucket_type, &bucket.bucket, index])

@@ -31,7 +31,7 @@ use crate::domain::cell::{CellKey, Path};
 use crate::domain::delta::Delta;
 use crate::domain::dot::{ActorId, Time};
 use crate::domain::expiry::{Expiry, Lifetime};
-use crate::domain::index::{IndexRange, Posting};
+use crate::domain::index::{IndexRange, Order, Posting};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::change_log::ChangeLog;
@@ -40,8 +40,8 @@ use crate::store::maps::{MapDelta, MapStore, PartitionState, Tombstone};
 use crate::store::used_keys::UsedKeys;
 use crate::store::write_budget::WriteBudget;
 use crate::store::{
-    Control, DatedPosting, Demand, Fence, Grant, Mode, ObjectState, Objects, OpenObject, RecordStore, Records, Resolve,
-    SECURITY_RECORD, Seen, Snapshot, Store, StoreFuture, values_bytes,
+    Control, DatedPosting, Demand, Fence, FieldIndexes, Grant, Mode, ObjectState, Objects, OpenObject, RecordStore,
+    Records, Resolve, SECURITY_RECORD, Seen, Snapshot, Store, StoreFuture, values_bytes,
 };
 use crate::support::receipt::watermark::LogPosition;
 use crate::support::receipt::{Receipt, StoreError};
@@ -174,8 +174,22 @@ impl EmbeddedStore {
         // The selections may be very large.
         drop(selections);
         if let Some(delta) = cells.ok().and_then(resolve) {
-            receipt.note(&self.commits.watermarks, work::in_store(|| write(found, delta))?);
+            self.note_written(work::in_store(|| write(found, delta)), receipt)?;
         }
+        Ok(())
+    }
+
+    /// Notes a write in the receipt. A refusal as a duplicate depends on another write, which must be durable too.
+    #[inline]
+    pub(super) fn note_written(
+        &self,
+        written: Result<LogPosition, StoreError>,
+        receipt: &mut Receipt,
+    ) -> Result<(), StoreError> {
+        if let Err(StoreError::Duplicate(_)) = written {
+            receipt.note(&self.commits.watermarks, self.commits.queue().position);
+        }
+        receipt.note(&self.commits.watermarks, written?);
         Ok(())
     }
 
@@ -342,6 +356,10 @@ impl Store for EmbeddedStore {
     }
 
     fn change_log(&self) -> &dyn ChangeLog {
+        self
+    }
+
+    fn field_indexes(&self) -> &dyn FieldIndexes {
         self
     }
 
@@ -633,12 +651,13 @@ impl Objects for EmbeddedStore {
         &'a self,
         bucket: &'a BucketName,
         range: &'a IndexRange,
+        order: Order,
         after: Option<&'a Posting>,
         limit: usize,
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, Vec<DatedPosting>> {
         let (bucket, range, after) = (bucket.clone(), range.clone(), after.cloned());
-        self.scan(receipt, move |view| index::postings(view, &bucket, &range, after.as_ref(), limit))
+        self.scan(receipt, move |view| index::postings(view, &bucket, &range, order, after.as_ref(), limit))
     }
 }
 

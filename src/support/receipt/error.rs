@@ -139,6 +139,23 @@ pub enum StoreError {
          does not identify all the data to remove: read again later, or send no context"
     )]
     IncompleteContext,
+    #[error("nothing was written, because another map has the same {}, which has a unique index", .0.fields)]
+    Duplicate(Box<Duplicate>),
+    #[error(
+        "nothing was written, because the index on {fields} is limited to {members_max} members of a map's sets and \
+         lists"
+    )]
+    ManyMembers { fields: Box<str>, members_max: usize },
+}
+
+/// A violation of a unique index.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Duplicate {
+    pub(crate) fields: String,
+    /// The position of the refused write among those of its commit.
+    pub(crate) write: usize,
+    /// The key of the stored map that has the value. Without one, an earlier write of the same commit has taken it.
+    pub(crate) owner: Option<bytes::Bytes>,
 }
 
 /// The kind of a failure. The operator can react differently to each.
@@ -178,7 +195,10 @@ impl StoreError {
             | Self::Overloaded
             | Self::Shortfall { quorum: QuorumName::W | QuorumName::Dw, .. } => ErrorClass::Uncertain,
             Self::IncompleteContext => ErrorClass::Conflict,
-            Self::TooLarge { .. } | Self::LongNames { .. } | Self::ManyRows { .. } => ErrorClass::OverLimit,
+            Self::Duplicate(_) => ErrorClass::Duplicate,
+            Self::TooLarge { .. } | Self::LongNames { .. } | Self::ManyRows { .. } | Self::ManyMembers { .. } => {
+                ErrorClass::OverLimit
+            }
             Self::ReadOnly { .. }
             | Self::Closed
             | Self::Unavailable { .. }
@@ -226,7 +246,7 @@ impl StoreError {
             | Self::NoMemory
             | Self::Changing
             | Self::TooManyKeys => Severity::Limit,
-            Self::ManyRows { .. } => Severity::None,
+            Self::ManyRows { .. } | Self::ManyMembers { .. } | Self::Duplicate(_) => Severity::None,
             Self::Failed { .. } | Self::Damaged { .. } => Severity::Fault,
         }
     }
@@ -255,6 +275,10 @@ pub(crate) enum ErrorClass {
     /// The server is at fault.
     Fault,
     KeyReused,
+    /// A unique index already has the value.
+    Duplicate,
+    /// A query would read too many maps.
+    NeedsIndex,
     Conflict,
     OverLimit,
     /// The same request may succeed later.

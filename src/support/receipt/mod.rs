@@ -16,7 +16,7 @@ use crate::support::budget::Allowance;
 
 pub(crate) use self::error::FailureKind;
 pub use self::error::StoreError;
-pub(crate) use self::error::{ErrorClass, QuorumName};
+pub(crate) use self::error::{Duplicate, ErrorClass, QuorumName};
 
 /// A future that resolves when the outcome of a request is durable. Before that, nobody may learn the outcome. This
 /// includes values, "not found" and errors.

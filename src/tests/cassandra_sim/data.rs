@@ -21,7 +21,7 @@ pub enum Step {
 
 pub type Place = Vec<Step>;
 
-fn place(key: &[Part]) -> Place {
+pub fn place(key: &[Part]) -> Place {
     key.iter().cloned().map(Step::Part).collect()
 }
 

@@ -96,7 +96,14 @@ async fn a_key_lasts_for_its_retention_across_hours_and_then_leaves_no_row() {
         let mut rows = 0;
         for partition in first.cluster.own_partitions() {
             let of_keys = Slice::of(vec![Part::Number(7)]);
-            let query = Query { partition, rows: of_keys, among: Vec::new(), page_rows_max: 100, after: None };
+            let query = Query {
+                partition,
+                rows: of_keys,
+                among: Vec::new(),
+                is_reversed: false,
+                page_rows_max: 100,
+                after: None,
+            };
             rows += first.link.read(query, Consistency::Quorum, MINUTE).await.unwrap().rows.len();
         }
         rows

@@ -176,7 +176,8 @@ impl World {
         let shown: BTreeSet<Bytes> = seen.cells.all().iter().flat_map(terms_of).collect();
         for term in terms {
             let range = IndexRange::exact(b"t_bin", Bytes::from(*term)).unwrap();
-            let found = observer.store.postings(&name().bucket, &range, None, 1, receipt).await.unwrap();
+            let found =
+                observer.store.postings(&name().bucket, &range, Default::default(), None, 1, receipt).await.unwrap();
             let is_shown = shown.contains(term.as_bytes());
             let mut book = self.book();
             // While a write runs, and after it has failed, its entries may exist, and also those of the values that it covers.
@@ -336,7 +337,7 @@ impl World {
             None => !server.store.keys(&bucket, None, 10, receipt).await?.is_empty(),
             Some(term) => {
                 let range = IndexRange::exact(b"t_bin", term.clone()).unwrap();
-                !server.store.postings(&bucket, &range, None, 10, receipt).await?.is_empty()
+                !server.store.postings(&bucket, &range, Default::default(), None, 10, receipt).await?.is_empty()
             }
         };
         self.book().listed.push(Listed { begun, ended: Instant::now(), term, is_found });

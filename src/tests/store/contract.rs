@@ -671,7 +671,10 @@ async fn a_range_has_both_its_ends(store: &dyn Store) {
         assert_eq!(found(store, &between("t_bin", min, max)).await, expected, "{min} to {max}");
     }
     assert_eq!(
-        store.postings(&bucket("b"), &between("t_bin", "a", "z"), None, 0, &mut Receipt::default()).await.unwrap(),
+        store
+            .postings(&bucket("b"), &between("t_bin", "a", "z"), Default::default(), None, 0, &mut Receipt::default())
+            .await
+            .unwrap(),
         []
     );
 }
@@ -687,7 +690,10 @@ async fn a_range_is_resumed_behind_any_posting(store: &dyn Store) {
     let behind = async |term: &str, key: &str| -> Vec<Bytes> {
         let IndexRange::Terms { from, .. } = between("n_int", term, term) else { panic!() };
         let after = Posting { term: Some(from), key: bytes(key) };
-        let found = store.postings(&bucket("b"), &range, Some(&after), 100, &mut Receipt::default()).await.unwrap();
+        let found = store
+            .postings(&bucket("b"), &range, Default::default(), Some(&after), 100, &mut Receipt::default())
+            .await
+            .unwrap();
         found.into_iter().map(|(posting, _)| posting.key).collect()
     };
     assert_eq!(behind("1", "k11").await, ["k21", "k13", "k23"]);

@@ -451,7 +451,7 @@ async fn a_crash_at_any_point_of_a_take_over_leaves_a_directory_that_starts() {
         drop(store);
         let is_named_late = |number: usize| {
             let data = to.join(number.to_string()).join("data");
-            fs::read_to_string(data.join("FORMAT")).unwrap() == "ombak 6\n" && data.join("engine").exists()
+            fs::read_to_string(data.join("FORMAT")).unwrap() == "ombak 7\n" && data.join("engine").exists()
         };
         let taken = disk.taken.load(Ordering::SeqCst);
         assert!((0..taken).filter(|&number| is_named_late(number)).count() > 4, "{archive}: {taken} operations");

@@ -17,7 +17,7 @@ use crate::domain::context::CausalContext;
 use crate::domain::delta::Delta;
 use crate::domain::dot::{ActorId, Time};
 use crate::domain::expiry::{Expiry, Lifetime};
-use crate::domain::index::{IndexRange, Posting};
+use crate::domain::index::{IndexRange, Order, Posting};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::selection::Selection;
 use crate::store::change_log::ChangeLog;
@@ -27,8 +27,8 @@ use crate::store::maps::{MapDelta, MapStore, PartitionState, Tombstone};
 use crate::store::used_keys::UsedKeys;
 use crate::store::write_budget::WriteBudget;
 use crate::store::{
-    CellPages, Control, DatedPosting, Demand, Fence, Grant, Mode, ObjectState, Objects, OpenObject, RecordStore,
-    Records, Resolve, Seen, Snapshot, Store, StoreFuture,
+    CellPages, Control, DatedPosting, Demand, Fence, FieldIndexes, Grant, Mode, ObjectState, Objects, OpenObject,
+    RecordStore, Records, Resolve, Seen, Snapshot, Store, StoreFuture,
 };
 use crate::support::receipt::{Receipt, StoreError};
 use crate::support::telemetry::health::Outage;
@@ -154,6 +154,10 @@ impl Store for SlowStore {
 
     fn change_log(&self) -> &dyn ChangeLog {
         self.store.change_log()
+    }
+
+    fn field_indexes(&self) -> &dyn FieldIndexes {
+        self.store.field_indexes()
     }
 
     fn expiry_queue(&self) -> &dyn ExpiryQueue {
@@ -348,11 +352,12 @@ impl Objects for SlowStore {
         &'a self,
         bucket: &'a BucketName,
         range: &'a IndexRange,
+        order: Order,
         after: Option<&'a Posting>,
         limit: usize,
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, Vec<DatedPosting>> {
-        slowly!(self.store.postings(bucket, range, after, limit, receipt))
+        slowly!(self.store.postings(bucket, range, order, after, limit, receipt))
     }
 }
 

@@ -369,7 +369,8 @@ pub async fn keys(store: &dyn Store, bucket: &BucketName, page: usize) -> Vec<By
 pub async fn postings(store: &dyn Store, bucket: &BucketName, range: &IndexRange, page: usize) -> Vec<Posting> {
     let mut all: Vec<Posting> = Vec::new();
     loop {
-        let found = store.postings(bucket, range, all.last(), page, &mut Receipt::default()).await.unwrap();
+        let found =
+            store.postings(bucket, range, Default::default(), all.last(), page, &mut Receipt::default()).await.unwrap();
         assert!(found.len() <= page);
         let done = found.len() < page;
         all.extend(found.into_iter().map(|(posting, _)| posting));

@@ -17,6 +17,7 @@ mod merge;
 mod merge_judgement;
 mod mistakes;
 mod mounts;
+mod queries;
 mod resync;
 mod runbooks;
 mod s3;

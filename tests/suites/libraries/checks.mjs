@@ -328,6 +328,25 @@ const checks = {
     await waiting;
   },
 
+  async queries(db) {
+    const maps = db.maps("queries");
+    await maps.configure({ indexes: { n: { fields: ["shop", "in.n"] } }, changes_retention_ms: "1h" });
+    for (const n of [0, 1, 2, 3, 4, 5]) await maps.update(String(n), { shop: n % 2, in: { n: -n } });
+    const keys = (page) => page.items.map((item) => item.key);
+    const odd = field("shop").equals(1);
+    const first = await maps.query(odd, { sort: "in.n", limit: 2, count: true });
+    const rest = await maps.query([odd], { sort: ["in.n"], after: first.next });
+    equal([keys(first), first.count, keys(rest), rest.next], [["5", "3"], 3, ["1"], null]);
+    equal((await all(maps.keys({ reverse: true })))[0], "5");
+    await failure(TypeError, () => maps.query(exists()), "field()");
+    const live = maps.liveQuery(odd, { sort: "in.n", reverse: true, limit: 2 });
+    const { value } = await live.next();
+    equal([keys(value), value.caughtUp], [["1", "3"], true]);
+    await maps.update("2", { other: 1 });
+    await maps.delete("1");
+    equal(keys((await live.next()).value), ["3", "5"]);
+  },
+
   async feeds(db) {
     const maps = db.maps("feed");
     await maps.configure({ changes_retention_ms: "1h" });

@@ -71,6 +71,25 @@ def db(request, connect, server, tmp_path):
         yield connect(front.url)
 
 
+def test_a_query_pages_and_a_live_query_follows_its_result(db):
+    maps = db.maps("b")
+    maps.configure(indexes={"n": {"fields": ["shop", "in.n"]}}, changes_retention_ms="1h")
+    db.batch([maps.prepare_update(f"{n:04}", {"shop": n % 2, "in": {"n": -n}}) for n in range(2400)])
+    odd = field("shop").equals(1)
+    first = maps.query(odd, sort="in.n", limit=1100, count=True)
+    rest = maps.query([odd], sort=["in.n"], limit=1100, after=first.next)
+    assert (first.count, len(first.items), rest.next, rest.count) == (1200, 1100, None, None)
+    assert [item.key for item in first.items + rest.items] == list(maps.keys(reverse=True))[::2]
+    with pytest.raises(TypeError, match="field"):
+        maps.query(exists())
+    live = maps.live_query(odd, sort="in.n", reverse=True, limit=2)
+    page = next(live)
+    assert ([item.key for item in page.items], page.caught_up) == (["0001", "0003"], True)
+    maps.update("0002", {"other": 1})
+    maps.delete("0001")
+    assert [item.key for item in next(live).items] == ["0003", "0005"]
+
+
 def test_a_context_limits_removals_and_guards_a_put(db):
     maps = db.maps("b")
     read = maps.update_and_get("k", {"tags": add("a", "b"), "note": "old"})

@@ -107,7 +107,10 @@ fn with_single_only_a_take_over_moves_the_writing_datacenter() {
         eventually(Instant::now(), || status_shows(&servers, 0, 3, "another datacenter has taken over")).unwrap();
         let east = servers.addresses.of(0).unwrap();
         assert_eq!(Metrics::of(&east).unwrap().find("ombak_cassandra_datacenter_conflict"), Some(1.0));
-        let put = Http::open(&east).unwrap().call("PUT", "/v1/types/default/buckets/b/keys/k", JSON, br#"{"value":"v"}"#).unwrap();
+        let put = Http::open(&east)
+            .unwrap()
+            .call("PUT", "/v1/types/default/buckets/b/keys/k", JSON, br#"{"value":"v"}"#)
+            .unwrap();
         assert_eq!(put.status, 503);
 
         // A planned move back needs no option, and an idle datacenter does not lose its role.

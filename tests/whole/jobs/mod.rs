@@ -6,6 +6,7 @@ pub mod changes;
 pub mod consistent;
 pub mod copies;
 pub mod deadlines;
+pub mod field_indexes;
 pub mod health;
 pub mod import;
 pub mod layouts;

@@ -22,12 +22,14 @@ from ._errors import (
 )
 from ._items import Item, Map, PlainObject, Sibling
 from ._models import to_json
+from ._queries import Page
 from ._values import Siblings, add, append, increment, now, remove, replace, unset
 from ._writes import Write
 
 __all__ = [
     "Async", "AsyncOmbak", "BatchError", "Blocking", "Change", "Condition", "ConditionFailed", "Counters", "FeedGap",
     "Hit", "Item", "Map", "Maps", "Models", "NotApplied", "Objects", "Ombak", "OmbakError", "OutcomeUnknown",
-    "PlainObject", "SearchPage", "Sets", "Sibling", "Siblings", "SiblingsError", "Unavailable", "Write", "add",
-    "append", "exists", "field", "increment", "missing", "now", "remove", "replace", "to_json", "unchanged", "unset",
+    "Page", "PlainObject", "SearchPage", "Sets", "Sibling", "Siblings", "SiblingsError", "Unavailable", "Write",
+    "add", "append", "exists", "field", "increment", "missing", "now", "remove", "replace", "to_json", "unchanged",
+    "unset",
 ]

@@ -19,7 +19,7 @@ T = TypeVar("T", bound=Item[Any])
 _PAGE = {"limit": BATCH_ITEMS_MAX}
 _WITH_ITEMS = {**_PAGE, "values": True, "etags": True, "document": True}
 _READ = "?etags=true&document=true"
-_POLL_SECONDS = 10
+POLL_SECONDS = 10
 # An idle watch receives a comment every five seconds.
 _WATCH_SILENCE_SECONDS = 20
 
@@ -130,19 +130,19 @@ class Bucket(Generic[D, T]):
         return self._pages(path, {**_WITH_ITEMS, **parameters}, emit)
 
     @iterator
-    def keys(self, *, prefix: str | None = None) -> Stream[str]:
+    def keys(self, *, prefix: str | None = None, reverse: bool = False) -> Stream[str]:
         """Yields the keys in byte order."""
 
         def emit(page: Json) -> Stream[str]:
             for key in page["keys"]:
                 yield Emit(wire.to_name(key))
 
-        return self._pages(self._place.path("keys"), {**_PAGE, "prefix": prefix}, emit)
+        return self._pages(self._place.path("keys"), {**_PAGE, "prefix": prefix, "reverse": reverse}, emit)
 
     @iterator
-    def items(self, *, prefix: str | None = None) -> Stream[T]:
+    def items(self, *, prefix: str | None = None, reverse: bool = False) -> Stream[T]:
         """Yields the objects in the order of their keys."""
-        return self._items(self._place.path("keys"), {"prefix": prefix})
+        return self._items(self._place.path("keys"), {"prefix": prefix, "reverse": reverse})
 
     @iterator
     def watch(self, key: str) -> Stream[T | None]:
@@ -207,7 +207,7 @@ class Bucket(Generic[D, T]):
                 yield Notify(partial(on_token, page["next"]))
             if not (page["more"] or follow):
                 return
-            wait = 0 if page["more"] else _POLL_SECONDS
+            wait = 0 if page["more"] else POLL_SECONDS
 
     def prepare_delete(self, key: str, *, context: Context = None, require: Require = (),
                        idempotency_key: str | None = None) -> Write[Any]:

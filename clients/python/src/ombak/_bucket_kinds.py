@@ -10,6 +10,7 @@ from ._conditions import Condition
 from ._drivers import D, Steps, Stream, iterator
 from ._items import Item, Map, PlainObject, is_json
 from ._models import convert, lost_names, to_json
+from ._queries import Documents
 from ._session import Session
 from ._values import Items, Operation, decode, encode
 from ._wire import Json, Place
@@ -48,10 +49,8 @@ def _prepare_put(bucket: Bucket[Any, T], key: str, value: Any, context: Context,
     return write
 
 
-class Maps(Bucket[D, Map]):
+class Maps(Documents[D, Map]):
     """A bucket of maps."""
-
-    _TYPES = ("map",)
 
     def prepare_update(self, key: str, changes: Any, *, context: Context = None, require: Require = (),
                        idempotency_key: str | None = None) -> Write[Map]:
@@ -76,10 +75,8 @@ class Maps(Bucket[D, Map]):
     put = sending(prepare_put)
 
 
-class Models(Bucket[D, Item[M]], Generic[D, M]):
+class Models(Documents[D, Item[M]], Generic[D, M]):
     """A bucket of maps whose values are read as a dataclass, a TypedDict or a Pydantic model. See Maps."""
-
-    _TYPES = ("map",)
 
     def __init__(self, driver: D, session: Session, place: Place, model: type[M]) -> None:
         super().__init__(driver, session, place)  # type: ignore[arg-type]  # mypy does not expand D in super().

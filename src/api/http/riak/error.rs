@@ -338,7 +338,9 @@ fn status_of(class: ErrorClass) -> StatusCode {
         ErrorClass::Invalid => StatusCode::BAD_REQUEST,
         ErrorClass::NoSuchType => StatusCode::NOT_FOUND,
         ErrorClass::KeyReused => StatusCode::UNPROCESSABLE_ENTITY,
-        ErrorClass::Conflict | ErrorClass::NotPresent => StatusCode::CONFLICT,
+        ErrorClass::Conflict | ErrorClass::NotPresent | ErrorClass::Duplicate | ErrorClass::NeedsIndex => {
+            StatusCode::CONFLICT
+        }
         ErrorClass::OverLimit => StatusCode::PAYLOAD_TOO_LARGE,
         ErrorClass::WrongType | ErrorClass::ResponseTooLarge | ErrorClass::Fault => StatusCode::INTERNAL_SERVER_ERROR,
         ErrorClass::Unavailable | ErrorClass::Uncertain => StatusCode::SERVICE_UNAVAILABLE,

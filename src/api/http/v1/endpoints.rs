@@ -5,7 +5,7 @@ use hyper::Method;
 use super::parameters::Parameter::{
     self, After, AfterField, Bucket, Consistent, Context, DefaultField, Document, Etags, Events, Facet, FacetLimit,
     Field, Filter, Final, From, IgnoreAbsent, KeepConcurrent, Limit, LimitOrZero, PlainJson, Prefix, Query, ReturnBody,
-    Since, Solr, Sort, Start, StoredFields, Term, To, Type, ValueBytesMax, Values, Wait,
+    Reverse, Since, Solr, Sort, Start, StoredFields, Term, To, Type, ValueBytesMax, Values, Wait,
 };
 use crate::security::Permission;
 
@@ -18,6 +18,7 @@ pub(super) enum Action {
     Buckets,
     Keys,
     Index,
+    Query,
     Changes,
     SearchIndexes,
     Search,
@@ -107,7 +108,7 @@ macro_rules! of_key {
     };
 }
 
-pub(super) static ENDPOINTS: [Endpoint; 28] = [
+pub(super) static ENDPOINTS: [Endpoint; 29] = [
     Endpoint {
         action: Action::Document,
         name: "v1_openapi",
@@ -170,7 +171,7 @@ pub(super) static ENDPOINTS: [Endpoint; 28] = [
         method: Method::GET,
         path: "/v1/types/{type}/buckets/{bucket}/keys",
         need: LIST,
-        parameters: &[Prefix, After, Limit, Values, ValueBytesMax, Etags, PlainJson, Document],
+        parameters: &[Prefix, After, Reverse, Limit, Values, ValueBytesMax, Etags, PlainJson, Document],
         body: None,
         answer: Some("Keys"),
         summary: "List keys in byte order",
@@ -185,6 +186,17 @@ pub(super) static ENDPOINTS: [Endpoint; 28] = [
         body: None,
         answer: Some("Hits"),
         summary: "Query a secondary index; results are sorted by term, then by key",
+    },
+    Endpoint {
+        action: Action::Query,
+        name: "v1_query",
+        method: Method::POST,
+        path: "/v1/types/{type}/buckets/{bucket}/query",
+        need: Need::OnBucket(Permission::INDEX),
+        parameters: &[ValueBytesMax, Etags],
+        body: Some("Query"),
+        answer: Some("Matches"),
+        summary: "Find documents by their fields; also requires riak_kv.get",
     },
     Endpoint {
         action: Action::Changes,

@@ -16,7 +16,7 @@ use crate::api::http::response::{self, Response};
 use crate::api::json::value::bytes;
 use crate::api::riak::{LIST_BUCKETS_TIMEOUT_DEFAULT, LIST_KEYS_TIMEOUT_DEFAULT, Switch, continuation};
 use crate::domain::datatype::DataType;
-use crate::domain::index::{IndexFailure, IndexRange, Posting, TermKind, lower_case};
+use crate::domain::index::{IndexFailure, IndexRange, Order, Posting, TermKind, lower_case};
 use crate::domain::key::{DEFAULT_TYPE, separator};
 use crate::domain::search::Catalog;
 use crate::engine::{IndexQuery, NamesRequest};
@@ -78,8 +78,16 @@ pub(super) async fn buckets(call: Call<'_, '_>) -> Result<Response, Problem> {
 pub(super) async fn keys(mut call: Call<'_, '_>) -> Result<Response, Problem> {
     call.api.shared.service.check(Switch::StreamListKeys)?;
     let request = request(&call, LIST_KEYS_TIMEOUT_DEFAULT);
-    let keys = call.engine.key_page(call.name.bucket.clone(), request, call.receipt).await?;
-    let token = |count: usize| next(&keys[..count], keys.get(count));
+    let order = Order::reversed_if(call.parameters.is_reversed);
+    let keys = call.engine.key_page(call.name.bucket.clone(), request, order, call.receipt).await?;
+    let token = |count: usize| match order {
+        Order::Ascending => next(&keys[..count], keys.get(count)),
+        Order::Descending => {
+            let (following, last) = keys.get(count).zip(keys[..count].last())?;
+            let shared = last.iter().zip(following).take_while(|(a, b)| a == b).count();
+            Some(last.slice(..=shared))
+        }
+    };
     page(&mut call, &keys, token, |count, next| json!({ "keys": list(&keys[..count]), "next": next })).await
 }
 

@@ -17,6 +17,7 @@ mod openapi;
 mod parameters;
 mod parts;
 mod props;
+mod query;
 mod route;
 mod schemas;
 mod search;
@@ -133,7 +134,7 @@ impl V1 {
         }
         if matches!(
             endpoint.action,
-            Action::Keys | Action::Index | Action::Search | Action::GetMany | Action::WriteMany
+            Action::Keys | Action::Index | Action::Query | Action::Search | Action::GetMany | Action::WriteMany
         ) {
             receipt.memory.mark_bulk();
         }
@@ -150,13 +151,14 @@ impl V1 {
             Action::Buckets => lists::buckets(call).await,
             Action::Keys => lists::keys(call).await,
             Action::Index => Box::pin(lists::index(call)).await,
+            Action::Query => Box::pin(query::query(call)).await,
             Action::Changes => Box::pin(changes::changes(call)).await,
             Action::Search => Box::pin(search::search(call)).await,
             Action::SearchProblems => Box::pin(search_problems::list(call)).await,
             Action::SearchIndexes => search_indexes::list(&call),
             Action::CreateSearchIndex => Box::pin(search_indexes::create(call)).await,
             Action::DeleteSearchIndex => Box::pin(search_indexes::delete(call)).await,
-            Action::Props => props::props(&call),
+            Action::Props => Box::pin(props::props(call)).await,
             Action::SetProps => Box::pin(props::set(call)).await,
             Action::ResetProps => Box::pin(props::reset(call)).await,
             Action::GetMany => Box::pin(batches::get(call)).await,

@@ -1,5 +1,6 @@
 //! The parameters in a query: how they are read, and how the OpenAPI document describes them.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -12,8 +13,9 @@ use crate::api::json::{Dialect, document, field};
 use crate::domain::cell::{FieldKind, FieldName, Path};
 use crate::domain::key::{BucketName, quoted};
 use crate::domain::part::DEPTH_MAX;
+use crate::domain::selection::Selection;
 
-const LIMIT_DEFAULT: usize = 100;
+pub(super) const LIMIT_DEFAULT: usize = 100;
 pub(super) const LIMIT_MAX: usize = 1000;
 const VALUE_BYTES_MAX: usize = 8 * 1024 * 1024;
 const WAIT_MS_MAX: usize = 300_000;
@@ -25,6 +27,7 @@ pub(super) enum Parameter {
     Prefix,
     After,
     AfterField,
+    Reverse,
     Limit,
     LimitOrZero,
     Field,
@@ -64,6 +67,7 @@ impl Parameter {
             Self::Prefix => "prefix",
             Self::After | Self::AfterField => "after",
             Self::Limit | Self::LimitOrZero => "limit",
+            Self::Reverse => "reverse",
             Self::Field => "field",
             Self::Context => "context",
             Self::ReturnBody => "return_body",
@@ -110,6 +114,7 @@ impl Parameter {
             Self::Prefix => (text, "Return only names that start with this prefix."),
             Self::After => (text, AFTER),
             Self::AfterField => (name, AFTER),
+            Self::Reverse => (switch, "Return the items in reverse order."),
             Self::Limit => (
                 limit(1),
                 "Maximum number of items per page. A page of large items may be shorter, even if it is not the last \
@@ -200,6 +205,7 @@ pub(super) struct Parameters {
     pub(super) prefix: Bytes,
     pub(super) after: Option<Bytes>,
     pub(super) after_field: Option<FieldName>,
+    pub(super) is_reversed: bool,
     pub(super) limit: usize,
     pub(super) path: Path,
     pub(super) context: Option<Bytes>,
@@ -225,6 +231,8 @@ pub(super) struct Parameters {
     pub(super) bucket: Option<BucketName>,
     /// The parameters of a search, under Solr's names.
     pub(super) search: Vec<(&'static str, Bytes)>,
+    /// The cells that a query needs of each object that it reads.
+    pub(super) observed: Option<Arc<[Selection]>>,
 }
 
 impl Parameters {
@@ -270,6 +278,7 @@ impl Parameters {
                 Parameter::Prefix => read.prefix = value.clone(),
                 Parameter::After => read.after = Some(value.clone()),
                 Parameter::AfterField => read.after_field = Some(field()?),
+                Parameter::Reverse => read.is_reversed = switch()?,
                 Parameter::Limit => read.limit = number(1, LIMIT_MAX)?,
                 Parameter::LimitOrZero => read.limit = number(0, LIMIT_MAX)?,
                 Parameter::Events => read.events = Some(number(1, EVENTS_MAX)?),

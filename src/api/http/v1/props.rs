@@ -20,7 +20,12 @@ use crate::engine::EngineError;
 use crate::support::erlang::Term;
 use crate::support::units::{DURATION_PROPERTIES, parse_setting_ms};
 
-pub(super) fn props(call: &Call<'_, '_>) -> Result<Response, Problem> {
+/// The incomplete indexes, each with the number of maps that its build has read.
+const INDEX_BUILDS: &str = "index_builds";
+
+pub(super) async fn props(call: Call<'_, '_>) -> Result<Response, Problem> {
+    let builds = call.engine.index_builds(&call.name.bucket).await?;
+    let call = &call;
     let props = current(call)?;
     let shown: Json = props.properties().iter().map(|property| (property.name(), property_json(property))).collect();
     let mut json = json!({ "props": shown });
@@ -32,6 +37,9 @@ pub(super) fn props(call: &Call<'_, '_>) -> Result<Response, Problem> {
     }
     for (name, ms) in effective_durations(call, &props) {
         json[name] = json!(ms);
+    }
+    if !builds.is_empty() {
+        json[INDEX_BUILDS] = builds.into_iter().collect();
     }
     Ok(answer(&json))
 }
@@ -90,6 +98,9 @@ fn read_body(call: &Call<'_, '_>, props: &BucketProps, body: &Term) -> Result<Ve
     shape::members(body, |name, value| {
         if name == b"props" {
             given = Some(read_props(value, &call.name.bucket.bucket)?);
+            return Ok(());
+        }
+        if name == INDEX_BUILDS.as_bytes() {
             return Ok(());
         }
         let known = effective.iter().find(|(known, _)| known.as_bytes() == name);

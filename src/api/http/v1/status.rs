@@ -8,7 +8,9 @@ use super::route::kind_of;
 use crate::api::http::response::Response;
 use crate::api::json::value::bytes;
 use crate::api::riak::search::may_see_index;
+use crate::engine::INDEX_BUILD;
 use crate::search::Search;
+use crate::security::{Permission, Place};
 use crate::support::net::Protocol;
 use crate::support::telemetry::health::Notice;
 use crate::support::telemetry::measure::{Measure, Value};
@@ -42,10 +44,12 @@ pub(super) fn status(call: &Call<'_, '_>) -> Response {
     }))
 }
 
-/// Omits the search indexes that the user may neither list nor query.
+/// Omits the search indexes that the user may neither list nor query, and the names of other buckets.
 fn visible_notices(call: &Call<'_, '_>) -> Vec<Notice> {
     let mut notices = call.api.shared.report.health.notices();
     notices.retain(|notice| Search::index_of(notice).is_none_or(|index| may_see_index(&call.access, index.as_bytes())));
+    let sees_buckets = call.access.require(Permission::LIST_BUCKETS, Place::Any).is_ok();
+    notices.retain(|notice| sees_buckets || notice.name != INDEX_BUILD);
     notices
 }
 

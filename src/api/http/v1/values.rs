@@ -1,6 +1,7 @@
 //! Reads many objects of a bucket for one answer, which has a bounded size.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -13,6 +14,7 @@ use crate::api::json::value::JsonValue;
 use crate::domain::datatype::DataType;
 use crate::domain::key::ObjectName;
 use crate::domain::object_size::content_bytes;
+use crate::domain::selection::{LiveCells, Observation, Selection};
 use crate::engine::{Engine, EngineError, ExpiringView, ReadView, UpdatedObject, decode_aside};
 use crate::support::join::join_all;
 use crate::support::receipt::{Receipt, StoreError};
@@ -28,6 +30,9 @@ pub(super) struct Values {
     pub(super) count: usize,
     /// Where each of them is in `json`, and whether its key has no object.
     pub(super) items: Vec<(Range<usize>, bool)>,
+    /// For each of them, the cells that a query has asked for.
+    pub(super) observed: Vec<Option<LiveCells>>,
+    selections: Option<Arc<[Selection]>>,
     /// What was read of data types that were too large.
     dropped_bytes: usize,
     data_type: DataType,
@@ -41,6 +46,8 @@ impl Values {
             json: b"{\"objects\":[".to_vec(),
             count: 0,
             items: Vec::new(),
+            observed: Vec::new(),
+            selections: asked.observed.clone(),
             dropped_bytes: 0,
             data_type: shared.engine.content_data_type(place)?,
             as_document: asked.as_document,
@@ -49,7 +56,9 @@ impl Values {
     }
 
     fn sink(&self) -> JsonValue {
-        JsonValue::of_object(self.data_type, self.as_document, self.value_bytes_max)
+        let mut value = JsonValue::of_object(self.data_type, self.as_document, self.value_bytes_max);
+        value.observation = self.selections.clone().map(|selections| Box::new(Observation { selections, cells: None }));
+        value
     }
 
     /// Reads the result of one update.
@@ -204,9 +213,10 @@ impl Values {
         engine: &Engine,
         (name, asked): (&ObjectName, &Parameters),
         view: Result<ExpiringView, EngineError>,
-        value: JsonValue,
+        mut value: JsonValue,
         receipt: &mut Receipt,
     ) -> Result<(), Problem> {
+        self.observed.extend(value.observation.take().map(|observation| observation.cells));
         let json = &mut self.json;
         json.extend((self.count > 0).then_some(b','));
         let (start, is_deleted) = (json.len(), view.as_ref().is_ok_and(|view| view.is_deleted()));

@@ -63,22 +63,20 @@ impl Test {
         }
     }
 
-    /// If the last name has dots and does not exist, the dots select a nested value.
     pub(crate) fn holds(&self, path: &Path, seen: &LiveCells, now: Time) -> bool {
-        let path = &nested(path).filter(|_| !Stored::of(seen, path).exists()).unwrap_or_else(|| path.clone());
-        let value = Stored::of(seen, path).value();
-        let is_not_object = |outer: Path| {
-            let stored = Stored::of(seen, &outer);
-            outer != *path
-                && !stored.has(FieldKind::Map)
-                && !matches!(stored.value(), Held::Nothing | Held::Leaf(Leaf::Null))
-        };
-        // A path that leads into a list or a string is a mistake, which must not count as a missing value.
-        if path.prefixes().skip(1).any(is_not_object) {
-            return false;
-        }
-        let mut operands = self.operands.iter().map(|operand| operand.clone().unwrap_or_else(|| Leaf::now(now)));
-        let mut is_ordered = |test: fn(Ordering) -> bool| operands.any(|it| compare(&value, &it).is_some_and(test));
+        resolve(path, seen).is_some_and(|(path, value)| {
+            self.passes(&value, || self.member_key(&path).is_some_and(|key| !seen.at(&key).is_empty()), now)
+        })
+    }
+
+    pub(super) fn operands(&self, now: Time) -> impl Iterator<Item = Leaf> {
+        self.operands.iter().map(move |operand| operand.clone().unwrap_or_else(|| Leaf::now(now)))
+    }
+
+    /// `is_member` says whether a set contains the operand.
+    pub(super) fn passes(&self, value: &Held, is_member: impl FnOnce() -> bool, now: Time) -> bool {
+        let mut operands = self.operands(now);
+        let mut is_ordered = |test: fn(Ordering) -> bool| operands.any(|it| compare(value, &it).is_some_and(test));
         match self.comparison {
             Comparison::Equals | Comparison::OneOf => is_ordered(Ordering::is_eq),
             Comparison::NotEquals => !is_ordered(Ordering::is_eq),
@@ -86,11 +84,11 @@ impl Test {
             Comparison::AtMost => is_ordered(Ordering::is_le),
             Comparison::GreaterThan => is_ordered(Ordering::is_gt),
             Comparison::LessThan => is_ordered(Ordering::is_lt),
-            Comparison::Exists => operands.any(|wanted| wanted == Leaf::Boolean(value != Held::Nothing)),
+            Comparison::Exists => operands.any(|wanted| wanted == Leaf::Boolean(*value != Held::Nothing)),
             Comparison::Contains | Comparison::Lacks => {
-                let contains = match &value {
+                let contains = match value {
                     Held::Nothing => false,
-                    Held::Set => self.member_key(path).is_some_and(|key| !seen.at(&key).is_empty()),
+                    Held::Set => is_member(),
                     Held::Leaf(Leaf::List(list)) => operands.any(|item| list::contains(list, &item)),
                     _ => return false,
                 };
@@ -107,7 +105,19 @@ impl Test {
     }
 }
 
-fn nested(path: &Path) -> Option<Path> {
+/// The path that a field means in a document, and its value. If the last name has dots and does not exist, the dots
+/// select a nested value. A path into a list or a string is a mistake, which returns `None` instead of a missing value.
+pub(super) fn resolve(path: &Path, seen: &LiveCells) -> Option<(Path, Held)> {
+    let path = nested(path).filter(|_| !Stored::of(seen, path).exists()).unwrap_or_else(|| path.clone());
+    let is_object = |depth: usize| {
+        let stored = Stored::at(seen, &path.fields()[..depth], &path.fields()[depth].name);
+        stored.has(FieldKind::Map) || matches!(stored.value(), Held::Nothing | Held::Leaf(Leaf::Null))
+    };
+    let value = (0..path.fields().len().saturating_sub(1)).all(is_object).then(|| Stored::of(seen, &path).value())?;
+    Some((path, value))
+}
+
+pub(super) fn nested(path: &Path) -> Option<Path> {
     path.fields().split_last().and_then(|(last, map)| nested_by_dots(map, &last.name))
 }
 

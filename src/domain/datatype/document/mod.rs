@@ -4,6 +4,7 @@
 //! [`Reader`] turns the parts of a map into a document. [`Patch::lower`] turns a change of a document into an ordinary
 //! map operation. [`Test`] evaluates a condition. All three use `stored::Scalars` to combine the fields of a name.
 
+pub(crate) mod component;
 mod condition;
 mod leaf;
 mod list;

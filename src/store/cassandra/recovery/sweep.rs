@@ -6,7 +6,9 @@
 use bytes::Bytes;
 
 use crate::domain::dot::Time;
+use crate::domain::expiry_rules::Rules;
 use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::query::definition::FieldIndex;
 use crate::store::ResolveRace;
 use crate::store::cassandra::check::{PAGE_ROWS, TOGETHER, whole_bucket, whole_index};
 use crate::store::cassandra::clock::later;
@@ -24,6 +26,7 @@ struct Sweep<'a> {
     /// The time of the first write that may be unfinished.
     since: Time,
     resolve: &'a ResolveRace,
+    rules: Rules,
 }
 
 impl Writer {
@@ -33,7 +36,8 @@ impl Writer {
         since: Time,
         resolve: &ResolveRace,
     ) -> Result<u64, StoreError> {
-        let (sweep, mut pacer, mut removed) = (Sweep { writer: self, since, resolve }, Pacer::begin(), 0);
+        let sweep = Sweep { writer: self, since, resolve, rules: self.changes.stored_rules().await? };
+        let (mut pacer, mut removed) = (Pacer::begin(), 0);
         for table in [Table::Names, Table::Terms] {
             let mut after = None;
             loop {
@@ -111,6 +115,13 @@ impl Sweep<'_> {
     async fn entry(&self, of: &Partition, bucket: &BucketName, index: &Bytes, row: &Row) -> Result<bool, StoreError> {
         let (reader, name) = (&self.writer.reader, ObjectName { bucket: bucket.clone(), key: entries::key_of(row)? });
         let Some(time) = row.columns[0].as_ref().map(|column| column.time) else { return Ok(false) };
+        let removal = Mutation { partition: of.clone(), changes: vec![milestones::delete_row(row.key.clone(), time)] };
+        let remove = async || reader.requests.write(&removal, self.writer.effort_to_check()).await.map(|()| true);
+        if let Some(id) = FieldIndex::id_in(index) {
+            let is_old = later(time, self.writer.settling_time()) < reader.requests.clock.wall();
+            let is_left_over = is_old && self.writer.is_left_over(&name, (id, row), &self.rules).await?;
+            return if is_left_over { remove().await } else { Ok(false) };
+        }
         let (now, of_value) =
             (reader.requests.clock.wall(), entries::value_time(index, row, &self.values(&name).await?)?);
         if later(time, self.writer.settling_time()) >= now {
@@ -126,8 +137,7 @@ impl Sweep<'_> {
             }
             return Ok(false);
         }
-        let removal = Mutation { partition: of.clone(), changes: vec![milestones::delete_row(row.key.clone(), time)] };
-        reader.requests.write(&removal, self.writer.effort_to_check()).await.map(|()| true)
+        remove().await
     }
 }
 

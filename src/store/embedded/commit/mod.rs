@@ -11,6 +11,7 @@
 
 mod failures;
 mod flushes;
+mod index_checks;
 mod writes;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -133,6 +134,7 @@ pub(super) struct Queue {
     pub(super) sweeps: Sweeps,
     pub(super) copy: Option<ActiveCopy>,
     pub(super) transient: TransientRows,
+    pub(super) taken_terms: index_checks::TakenTerms,
     /// In a server, its actor and the latest time that it has written. Flushes store this as the bound of the clock.
     pub(super) last_dot: Option<Dot>,
     /// The reason why the store takes no more writes until a restart.
@@ -218,6 +220,7 @@ impl Commits {
             sweeps,
             copy: None,
             transient: TransientRows::default(),
+            taken_terms: Default::default(),
             last_dot: None,
             failure: None,
             shortages: Shortages::default(),
@@ -302,6 +305,16 @@ impl Commits {
         let sequence = self.tree.write(&queue.active, rows, queue.position);
         self.update_budget(queue, &self.tree.memory_use(&queue.active));
         sequence
+    }
+
+    /// Takes the lock, unless the store refuses writes.
+    #[inline(always)]
+    pub(super) fn writable_queue(&self) -> Result<MutexGuard<'_, Queue>, StoreError> {
+        let queue = self.queue();
+        match queue.is_closing.then_some(&StoreError::Closed).or(queue.refusal()) {
+            Some(refusal) => Err(refusal.clone()),
+            None => Ok(queue),
+        }
     }
 
     /// Whether there are unfinished sweeps, or cleanups that have not begun.

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use parking_lot::MutexGuard;
 
-use super::{Commits, OvertakenWriter, Queue};
+use super::{Commits, OvertakenWriter, Queue, index_checks};
 use crate::domain::feed::InFeeds;
 use crate::store::embedded::log_entry::{self, LogEntry};
 use crate::store::embedded::objects::change;
@@ -79,7 +79,8 @@ impl Commits {
         self.write_to(None, entry)
     }
 
-    /// Makes a write. The caller may have read the object already.
+    /// Makes a write. The caller may have read the object already. Only then can an index refuse the write, because
+    /// other writes are copies.
     ///
     /// # Errors
     /// When the write was not made.
@@ -89,15 +90,16 @@ impl Commits {
         mut entry: LogEntry,
     ) -> Result<LogPosition, StoreError> {
         let mut encoded = Vec::new();
+        let is_checked = found.is_some();
         let parts = &mut [self.part(found, &mut entry, &mut encoded)?];
-        self.apply(parts, encoded)
+        self.apply(parts, encoded, is_checked)
     }
 
     /// Makes writes to distinct objects with one entry of the log.
     pub(in crate::store::embedded) fn write_together(
         &self,
         mut entries: Vec<LogEntry>,
-        rows_bytes_max: usize,
+        rows_bytes_max: Option<usize>,
     ) -> Result<LogPosition, StoreError> {
         let mut parts = Vec::with_capacity(entries.len());
         let mut encoded = vec![Vec::new(); entries.len()];
@@ -105,12 +107,12 @@ impl Commits {
         for (entry, encoded) in entries.iter_mut().zip(&mut encoded) {
             let part = self.part(None, entry, encoded)?;
             rows_bytes += part.prepared.changes.size_bytes();
-            if rows_bytes > rows_bytes_max {
-                return Err(StoreError::ManyRows { bytes_max: rows_bytes_max });
+            if let Some(bytes_max) = rows_bytes_max.filter(|bytes_max| rows_bytes > *bytes_max) {
+                return Err(StoreError::ManyRows { bytes_max });
             }
             parts.push(part);
         }
-        self.apply(&mut parts, log_entry::joined(encoded))
+        self.apply(&mut parts, log_entry::joined(encoded), rows_bytes_max.is_some())
     }
 
     /// Prepares a write, and encodes its entry.
@@ -170,7 +172,7 @@ impl Commits {
     }
 
     /// The engine ensures that no other request writes the object, but background work may have changed its header, and
-    /// the expiry rules may have changed. If a cleanup is copying the object, the write must be extended to the copy. A
+    /// the rules may have changed. If a cleanup is copying the object, the write must be extended to the copy. A
     /// write that needs a sweep cancels the copy instead.
     #[inline(always)]
     fn obstacle(&self, queue: &mut Queue, Part { entry, prepared, mirrored, .. }: &Part<'_>) -> Option<Obstacle> {
@@ -187,15 +189,16 @@ impl Commits {
 
     /// Takes the lock at a moment when all prepared rows are valid.
     #[inline(always)]
-    fn lock_for(&self, parts: &mut [Part<'_>]) -> Result<MutexGuard<'_, Queue>, StoreError> {
+    fn lock_for(&self, parts: &mut [Part<'_>], is_checked: bool) -> Result<MutexGuard<'_, Queue>, StoreError> {
         let mut overtaken = None;
         loop {
-            let mut queue = self.queue();
-            if queue.is_closing {
-                return Err(StoreError::Closed);
-            }
-            if let Some(refusal) = queue.refusal() {
-                return Err(refusal.clone());
+            let has_entries = is_checked && parts.iter().any(|part| !part.prepared.entry_changes.is_empty());
+            let checked_at = if has_entries { Some(self.check_indexes(parts)?) } else { None };
+            let mut queue = self.writable_queue()?;
+            if let Some(at) = checked_at
+                && parts.iter().any(|part| queue.taken_terms.has_any_since(&part.prepared.entry_changes, at))
+            {
+                continue;
             }
             match parts.iter_mut().find_map(|part| Some((self.obstacle(&mut queue, part)?, part))) {
                 None => return Ok(queue),
@@ -217,10 +220,18 @@ impl Commits {
         }
     }
 
+    /// Returns the moment at which the indexes allowed the writes.
+    #[inline(never)]
+    fn check_indexes(&self, parts: &[Part<'_>]) -> Result<SequenceNumber, StoreError> {
+        let writes = parts.iter().filter_map(|part| Some((part.entry.object()?, &part.prepared.entry_changes[..])));
+        let view = self.tree.view();
+        index_checks::check(&view, &writes.collect::<Vec<_>>()).map(|()| view.sequence())
+    }
+
     /// Makes prepared writes. Inlining removes the loops for a single write.
     #[inline(always)]
-    fn apply(&self, parts: &mut [Part<'_>], mut encoded: Vec<u8>) -> Result<LogPosition, StoreError> {
-        let mut queue = self.lock_for(parts)?;
+    fn apply(&self, parts: &mut [Part<'_>], mut encoded: Vec<u8>, is_checked: bool) -> Result<LogPosition, StoreError> {
+        let mut queue = self.lock_for(parts, is_checked)?;
         let has_feeds = queue.feeds.current.is_some();
         if let Some(feeds) = &queue.feeds.current {
             for part in parts.iter_mut() {
@@ -272,6 +283,7 @@ impl Commits {
         if !prepared.queued.is_empty() {
             prepared.queued.drain(..).for_each(|queued| queue.sweeps.add(queued));
         }
+        queue.taken_terms.note(&prepared.entry_changes, sequence);
         if !prepared.transient.is_empty() {
             self.note_transient(queue, mem::take(&mut prepared.transient), prepared.seen, sequence);
         }
@@ -293,7 +305,7 @@ impl Commits {
         let mut encoded = Vec::new();
         let part = self.part(None, &mut entry, &mut encoded)?;
         meanwhile();
-        self.apply(&mut [part], encoded)
+        self.apply(&mut [part], encoded, true)
     }
 }
 

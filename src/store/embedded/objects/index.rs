@@ -6,7 +6,7 @@ use std::ops::{Bound, ControlFlow};
 use bytes::Bytes;
 
 use super::header::Header;
-use crate::domain::index::{IndexRange, Posting};
+use crate::domain::index::{IndexRange, Order, Posting};
 use crate::domain::key::{BucketName, ObjectName, prefix_end};
 use crate::store::DatedPosting;
 use crate::store::embedded::tree::layers::TreeView;
@@ -19,13 +19,14 @@ pub(crate) fn postings(
     view: &TreeView,
     bucket: &BucketName,
     range: &IndexRange,
+    order: Order,
     after: Option<&Posting>,
     limit: usize,
 ) -> Result<Vec<DatedPosting>, StoreError> {
     // A deferred write may change any index entry of its object.
     view.outdated().check_all(row_key::scan_prefix(&row_key::bucket(bucket)))?;
-    let mut found = Ordered::new(limit);
-    let Some(bounds) = PostingBounds::new(bucket, range, after) else { return Ok(Vec::new()) };
+    let mut found = Ordered::new(limit, order);
+    let Some(bounds) = PostingBounds::new(bucket, range, order, after) else { return Ok(Vec::new()) };
     if limit == 0 {
         return Ok(Vec::new());
     }
@@ -42,13 +43,16 @@ pub(crate) fn postings(
             Some(kind) => row_key::parse_posting(rest, kind)?,
             None => row_key::parse_name_in_bucket(rest)?,
         };
-        let is_wanted = range.contains(&posting) && after.is_none_or(|after| posting > *after);
+        let is_wanted = range.contains(&posting) && order.follows(&posting, after);
         if is_wanted && (kind.is_some() || Header::is_listed_in(&value)?) {
             found.add(&row, (posting, written(&value)));
         }
         Ok(if found.is_full() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     };
-    view.scan(bounds.rows, &mut visit)?;
+    match order {
+        Order::Ascending => view.scan(bounds.rows, &mut visit)?,
+        Order::Descending => view.scan_backward(bounds.rows, &mut visit)?,
+    }
     Ok(found.into_items())
 }
 
@@ -62,7 +66,7 @@ struct PostingBounds {
 
 impl PostingBounds {
     /// `None` if the range is empty.
-    fn new(bucket: &BucketName, range: &IndexRange, after: Option<&Posting>) -> Option<Self> {
+    fn new(bucket: &BucketName, range: &IndexRange, order: Order, after: Option<&Posting>) -> Option<Self> {
         let name = |key: &Bytes| {
             let row = row_key::name(&ObjectName { bucket: bucket.clone(), key: key.clone() });
             row.whole.unwrap_or(row.row).to_vec()
@@ -90,9 +94,10 @@ impl PostingBounds {
             // `after` belongs to another index. In this case, each posting is compared with it.
             _ => None,
         });
-        let start = low.max(resumed).unwrap_or_else(|| prefix.clone());
-        let start = row_key::scan_prefix(&start).to_vec();
-        let end = prefix_end(row_key::scan_prefix(high.as_ref().unwrap_or(&prefix)));
+        let (after, before) = if order == Order::Ascending { (resumed, None) } else { (None, resumed) };
+        let start = row_key::scan_prefix(low.max(after).as_ref().unwrap_or(&prefix)).to_vec();
+        let ends = [high.as_ref().unwrap_or(&prefix)].into_iter().chain(&before);
+        let end = ends.filter_map(|last| prefix_end(row_key::scan_prefix(last))).min();
         if end.as_ref().is_some_and(|end| *end <= start) {
             return None;
         }
@@ -102,17 +107,18 @@ impl PostingBounds {
 }
 
 /// Collects up to `limit` items in the order of their whole keys. Rows whose keys were cut to the same bytes are a
-/// group, and are in the order of their hashes. Of each group, this keeps the smallest items. A group is complete when
+/// group, and are in the order of their hashes. Of each group, this keeps the first items. A group is complete when
 /// the scan has passed it.
 struct Ordered<T> {
     limit: usize,
+    order: Order,
     items: Vec<T>,
     group: Option<(Bytes, BTreeSet<T>)>,
 }
 
 impl<T: Ord> Ordered<T> {
-    fn new(limit: usize) -> Self {
-        Self { limit, items: Vec::new(), group: None }
+    fn new(limit: usize, order: Order) -> Self {
+        Self { limit, order, items: Vec::new(), group: None }
     }
 
     /// Completes the group if the row does not belong to it. Returns whether the row may still be part of the result.
@@ -133,7 +139,7 @@ impl<T: Ord> Ordered<T> {
         let (_, group) = self.group.get_or_insert_with(|| (beginning, BTreeSet::new()));
         group.insert(item);
         if self.items.len() + group.len() > self.limit {
-            group.pop_last();
+            _ = if self.order == Order::Ascending { group.pop_last() } else { group.pop_first() };
         }
     }
 
@@ -144,7 +150,10 @@ impl<T: Ord> Ordered<T> {
 
     fn close_group(&mut self) {
         if let Some((_, group)) = self.group.take() {
-            self.items.extend(group);
+            match self.order {
+                Order::Ascending => self.items.extend(group),
+                Order::Descending => self.items.extend(group.into_iter().rev()),
+            }
         }
     }
 

@@ -4,7 +4,7 @@ pub(crate) mod ages;
 mod cell_rows;
 pub(crate) mod change;
 pub(crate) mod copy;
-mod floors;
+pub(super) mod floors;
 pub(crate) mod header;
 pub(crate) mod index;
 pub(crate) mod listing;

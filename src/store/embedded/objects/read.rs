@@ -185,7 +185,7 @@ fn add_presence(header: &Header, cells: &mut Vec<Cell>) {
 }
 
 /// The selected live cells.
-fn live_cells(view: &TreeView, header: &Header, selections: &[Selection]) -> Result<LiveCells, StoreError> {
+pub(crate) fn live_cells(view: &TreeView, header: &Header, selections: &[Selection]) -> Result<LiveCells, StoreError> {
     let expected = |selection: &Selection| match selection {
         Selection::Siblings => header.siblings.len(),
         Selection::Name(_) => 2,
@@ -218,6 +218,20 @@ fn live_cells(view: &TreeView, header: &Header, selections: &[Selection]) -> Res
         }
     }
     Ok(LiveCells::new(cells))
+}
+
+/// Visits the live cells at and under a path, in order.
+pub(crate) fn visit_within(
+    view: &TreeView,
+    header: &Header,
+    path: Path,
+    mut visit: impl FnMut(Cell) -> ControlFlow<()>,
+) -> Result<(), StoreError> {
+    if let Body::Packed(_) = header.body {
+        _ = live_cells(view, header, &[Selection::Subtree(path)])?.into_cells().into_iter().try_for_each(visit);
+        return Ok(());
+    }
+    LiveScan::new(view, header, path, None)?.visit(|cell| Ok(visit(cell.to_cell()?))).map(drop)
 }
 
 #[inline(never)]

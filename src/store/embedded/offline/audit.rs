@@ -12,6 +12,7 @@ use super::findings::{self, Observer};
 use crate::domain::atomix::{Numbers, Partitions};
 use crate::domain::cell::Path;
 use crate::domain::key::ObjectName;
+use crate::domain::query::definition::FieldIndex;
 use crate::store::embedded::maps::change::pointer_rows;
 use crate::store::embedded::maps::codec::{StoredEntry, decode_pointer, decode_state, encode_pointer, encode_state};
 use crate::store::embedded::objects::header::Header;
@@ -201,6 +202,10 @@ impl<'a> Audit<'a> {
         if self.owned.contains(&self.hasher.hash_one(row_key::owned_part(&row))) {
             return Ok(());
         }
+        // A repair deletes the entries of all indexes on fields, and the next start builds them again.
+        if is_field_entry(&row, &value) {
+            return (self.mend)(row, None);
+        }
         // The row of a change still has the name of an Atomix key that is lost.
         if let (Ok(partition), Ok(key)) = (row_key::parse_map_partition(&row), decode_pointer(value))
             && row.starts_with(&row_key::map_order(partition))
@@ -212,4 +217,9 @@ impl<'a> Audit<'a> {
         }
         self.derive(row, None)
     }
+}
+
+fn is_field_entry(row: &Bytes, value: &Bytes) -> bool {
+    let index = row_value::open(row, value.clone()).ok().and_then(|(key, _)| row_key::parse_index(&key));
+    index.is_some_and(|(_, name)| FieldIndex::id_in(&name).is_some())
 }

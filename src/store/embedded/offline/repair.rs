@@ -200,6 +200,7 @@ fn rebuild(
             "this standby may be missing writes from its archive: create a new standby, or remove standby_of_archive",
         );
     }
+    mend(row_key::own_expiry_progress().row, None)?;
     let history = row_key::record(HISTORY.as_bytes());
     mend(history.row.clone(), Some(row_value::encode_record(&history, &new_history())))?;
     let security = row_key::record(SECURITY_RECORD);

@@ -14,7 +14,7 @@ use super::super::{EmbeddedOptions, EmbeddedStore};
 use super::*;
 use crate::domain::atomix::PageLimits;
 use crate::domain::content::Content;
-use crate::domain::index::{IndexRange, Posting, Term};
+use crate::domain::index::{IndexRange, Order, Posting, Term};
 
 pub(super) const MIB: usize = 1024 * 1024;
 
@@ -282,7 +282,10 @@ impl Model {
     pub(super) fn postings(&self) -> Result<Vec<Posting>, StoreError> {
         let all =
             IndexRange::Terms { index: "i_bin".into(), from: Term::Binary("0".into()), to: Term::Binary("a".into()) };
-        let found = index::postings(&self.tree().view(), &Item::Object(0).name().bucket, &all, None, usize::MAX)?;
+        let (view, bucket) = (self.tree().view(), Item::Object(0).name().bucket);
+        let found = index::postings(&view, &bucket, &all, Order::Ascending, None, usize::MAX)?;
+        let backward = index::postings(&view, &bucket, &all, Order::Descending, None, usize::MAX)?;
+        assert!(found.iter().eq(backward.iter().rev()), "{found:?} and {backward:?}");
         Ok(found.into_iter().map(|(posting, _)| posting).collect())
     }
 

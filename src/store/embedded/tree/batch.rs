@@ -11,6 +11,7 @@ use super::changes::{ChangedRow, ChangedRows, Changes, ROWS_ONE_BY_ONE_MAX};
 use super::layers::TreeView;
 use super::memtable::SequenceNumber;
 use super::view::{Range, View, Visitor};
+use crate::domain::query::entries::EntryChange;
 use crate::support::receipt::StoreError;
 
 /// The key and the value of a row of the sweep's queue.
@@ -27,6 +28,8 @@ pub(crate) struct Batch {
     bulk_bytes_max: usize,
     /// The sweeps that these changes need.
     queued: Vec<Queued>,
+    /// What these changes do to the indexes on fields.
+    pub(crate) entry_changes: Vec<EntryChange>,
 }
 
 /// The changes of a write, which was prepared from the rows at one sequence number.
@@ -36,6 +39,7 @@ pub(crate) struct Prepared {
     pub(crate) transient: Vec<Bytes>,
     /// The sweeps that these changes need.
     pub(crate) queued: Vec<Queued>,
+    pub(crate) entry_changes: Vec<EntryChange>,
     pub(crate) seen: SequenceNumber,
     /// The serial number of the latest expiry rule that the write knew.
     pub(crate) ruled_by: u64,
@@ -89,6 +93,7 @@ impl Batch {
             unread: None,
             bulk_bytes_max: usize::MAX,
             queued: Vec::new(),
+            entry_changes: Vec::new(),
         }
     }
 
@@ -167,6 +172,13 @@ impl Batch {
             let deleted = changes.rows.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key);
             self.view.transient_among(&mut deleted.chain(deleted_last))
         };
-        Prepared { changes, transient, queued: self.queued, seen: self.view.sequence(), ruled_by: 0 }
+        Prepared {
+            changes,
+            transient,
+            queued: self.queued,
+            entry_changes: self.entry_changes,
+            seen: self.view.sequence(),
+            ruled_by: 0,
+        }
     }
 }

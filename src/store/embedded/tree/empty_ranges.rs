@@ -129,6 +129,28 @@ impl EmptyRanges {
         state.forget_puts(sequence);
     }
 
+    /// Remembers that a backward scan has found no live row from `highest` down to `key`. Returns an earlier key if the
+    /// known ranges extend that far. `seen` is as in [`DeletedRun::add`].
+    pub(super) fn report_backward(
+        &self,
+        key: &[u8],
+        highest: &[u8],
+        sequence: SequenceNumber,
+        seen: &mut LogPosition,
+    ) -> Option<Vec<u8>> {
+        let mut state = self.0.lock();
+        state.report(key, successor(highest), sequence, seen);
+        let mut reached = key;
+        for (start, range) in state.ranges.range::<[u8], _>((Unbounded, Excluded(key))).rev() {
+            if *range.end < *reached || range.since > sequence {
+                break;
+            }
+            *seen = range.position.max(*seen);
+            reached = start;
+        }
+        (reached < key).then(|| reached.to_vec())
+    }
+
     #[cfg(test)]
     pub(crate) fn is_within_limit(&self) -> bool {
         let state = self.0.lock();

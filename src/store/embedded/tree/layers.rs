@@ -203,7 +203,11 @@ impl TreeView {
         self.sequence
     }
 
-    fn see(&self, position: LogPosition) {
+    pub(super) fn layers(&self) -> &Layers {
+        &self.layers
+    }
+
+    pub(super) fn see(&self, position: LogPosition) {
         self.seen.set(self.seen.get().max(position));
     }
 

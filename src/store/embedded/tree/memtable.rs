@@ -21,6 +21,7 @@ use parking_lot::{Mutex, RwLock};
 use super::blocks::pinned_bytes;
 use super::bulk::Bulk;
 use super::large_rows::LargeRows;
+use super::view::Range;
 use crate::support::receipt::watermark::LogPosition;
 
 /// The memory for a row without its key and value, in bytes. It includes the nodes, the handles and the overhead of the
@@ -337,6 +338,29 @@ impl Memtable {
     /// The first row of the ordered list from `start` on.
     pub(super) fn first_listed(&self, start: Bound<&[u8]>) -> Option<Entry<'_>> {
         self.in_order.lower_bound::<[u8]>(start)
+    }
+
+    /// The rows of a range as of a sequence number, in reverse order: those of the ordered list, and of each bulk.
+    pub(super) fn backward<'a>(
+        &'a self,
+        range: &'a Range,
+        sequence: SequenceNumber,
+    ) -> Vec<Box<dyn Iterator<Item = (Bytes, Version)> + 'a>> {
+        let listed = self.in_order.range::<[u8], _>(range.bounds()).rev();
+        let mut all: Vec<Box<dyn Iterator<Item = _>>> =
+            vec![Box::new(listed.filter_map(move |row| Some((row.key().clone(), row.value().at(sequence)?))))];
+        for linked in self.bulks().iter().filter(|linked| linked.sequence <= sequence).cloned() {
+            let end = match range.bounds().1 {
+                Bound::Included(key) => linked.bulk.position(Bound::Excluded(key)),
+                Bound::Excluded(key) => linked.bulk.position(Bound::Included(key)),
+                Bound::Unbounded => linked.bulk.len(),
+            };
+            let places = (linked.bulk.position(range.bounds().0)..end).rev();
+            all.push(Box::new(
+                places.filter_map(move |at| Some((linked.bulk.key(at)?, linked.version(linked.bulk.value(at))))),
+            ));
+        }
+        all
     }
 
     /// The last version of every row, in the order of keys.

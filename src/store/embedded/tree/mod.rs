@@ -3,6 +3,7 @@
 //! All reads and writes of rows go through the tree, which counts them. There is one writer at a time, and it holds the
 //! lock of the [commits](super::commit).
 
+mod backward;
 pub(crate) mod batch;
 pub(crate) mod blocks;
 pub(crate) mod bulk;

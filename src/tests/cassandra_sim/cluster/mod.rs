@@ -23,7 +23,7 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, timeout};
 
 pub use self::link::{Call, ServerLink, Traffic};
-use super::data::{Claims, Data, Place, Records, bytes_of, ends, ends_of};
+use super::data::{Claims, Data, Place, Records, bytes_of, ends, ends_of, place};
 
 pub const REPLICAS: usize = 3;
 /// The greatest write, and so the greatest repair of a page.
@@ -417,6 +417,40 @@ impl Cluster {
         level: Consistency,
         patience: Duration,
     ) -> Result<Page, DatabaseError> {
+        if !query.is_reversed {
+            return self.read_forward(server, query, level, patience).await;
+        }
+        // The bookmark of a reversed page has the place of its last row.
+        let number = query.after.as_ref().map(|Bookmark(after)| u64::from_be_bytes(after[..].try_into().unwrap()));
+        let end = number.map(|number| self.state().bookmarks[number as usize].clone());
+        let (mut rows, mut forward) = (Vec::new(), Query { after: None, page_rows_max: 1000, ..query.clone() });
+        loop {
+            let page = self.read_forward(server, forward.clone(), level, patience).await?;
+            rows.extend(page.rows.into_iter().filter(|row| end.as_ref().is_none_or(|end| place(&row.key) < *end)));
+            forward.after = page.next;
+            if forward.after.is_none() {
+                break;
+            }
+        }
+        let has_more = rows.len() > query.page_rows_max;
+        let rows: Vec<_> = rows.into_iter().rev().take(query.page_rows_max).collect();
+        let next = rows.last().filter(|_| has_more).map(|last| self.bookmark(place(&last.key)));
+        Ok(Page { rows, next })
+    }
+
+    fn bookmark(&self, place: Place) -> Bookmark {
+        let mut state = self.state();
+        state.bookmarks.push(place);
+        Bookmark(Bytes::copy_from_slice(&(state.bookmarks.len() as u64 - 1).to_be_bytes()))
+    }
+
+    async fn read_forward(
+        self: &Arc<Self>,
+        server: usize,
+        query: Query,
+        level: Consistency,
+        patience: Duration,
+    ) -> Result<Page, DatabaseError> {
         let (mut from, to) = ends_of(&query);
         let has_outage =
             || matches!(self.network(), Network::ByHand) || (0..REPLICAS).any(|replica| self.is_away(replica));
@@ -467,11 +501,7 @@ impl Cluster {
             Ok((merged, end))
         };
         let (merged, end) = timeout(patience, reading).await.unwrap_or(Err(timed_out(wanted, 0)))?;
-        let next = (end < to).then(|| {
-            let mut state = self.state();
-            state.bookmarks.push(end);
-            Bookmark(Bytes::copy_from_slice(&(state.bookmarks.len() as u64 - 1).to_be_bytes()))
-        });
+        let next = (end < to).then(|| self.bookmark(end));
         Ok(Page { rows: merged.rows(), next })
     }
 

@@ -34,6 +34,10 @@ pub(super) fn schemas() -> Named {
     let items = || list(schema("Item"));
     let keys = object(json!({ "keys": list(bytes()), "objects": items(), "next": next() }), &["objects"]);
     let hits = json!({ "keys": list(bytes()), "terms": list(bytes()), "objects": items(), "next": next_of(text()) });
+    let props = json!({
+        "props": schema("Document"), "expire_after_ms": or_null(count()), "changes_retention_ms": or_null(count()),
+        "index_builds": described("For each incomplete index, the number of maps that its build has read.", schema("Document")),
+    });
     let replayed =
         described("True if the write had already been applied under its idempotency key.", of_type("boolean"));
     let result = object(
@@ -53,12 +57,8 @@ pub(super) fn schemas() -> Named {
         ("Buckets", all(json!({ "buckets": list(bytes()), "next": next() }))),
         ("Keys", keys),
         ("Hits", object(hits, &["objects"])),
-        (
-            "Props",
-            all(
-                json!({ "props": schema("Document"), "expire_after_ms": or_null(count()), "changes_retention_ms": or_null(count()) }),
-            ),
-        ),
+        ("Matches", object(json!({ "objects": items(), "next": next_of(text()), "count": count() }), &["count"])),
+        ("Props", object(props, &["index_builds"])),
         ("ChangePage", all(json!({ "changes": list(schema("Change")), "next": text(), "more": of_type("boolean") }))),
         ("Objects", all(json!({ "objects": items() }))),
         (

@@ -2,8 +2,13 @@
 
 use serde_json::{Value as Json, json};
 
-use super::forms::{Named, all, any_of, described, extended, list, object, of_type, one_or_list, schema, some_of};
+use super::forms::{
+    Named, all, any_of, described, extended, list, object, of_type, one_or_list, or_null, schema, some_of,
+};
+use crate::api::http::v1::parameters::LIMIT_MAX;
+use crate::domain::datatype::condition::CONDITIONS_MAX;
 use crate::domain::datatype::document::Comparison;
+use crate::domain::query::definition::FIELDS_MAX;
 
 pub(super) fn schemas() -> Named {
     let text = || of_type("string");
@@ -35,7 +40,20 @@ pub(super) fn schemas() -> Named {
         ("DocumentSibling", typed),
         ("DocumentName", described("A name of a document. A set or an object has no `value` here.", name)),
         ("DocumentType", types),
+        ("Query", query()),
     ]
+}
+
+fn query() -> Json {
+    let fields = json!({ "type": "array", "items": one_or_list(of_type("string")), "maxItems": FIELDS_MAX });
+    let mut query = some_of(json!({
+        "where": { "type": "array", "items": schema("DocumentCondition"), "maxItems": CONDITIONS_MAX },
+        "sort": fields, "reverse": of_type("boolean"), "limit": { "type": "integer", "minimum": 0, "maximum": LIMIT_MAX },
+        "after": described("The `next` value of the previous page.", or_null(of_type("string"))),
+        "count": described("Also count all matches. A `limit` of 0 requires this.", of_type("boolean")),
+    }));
+    query["examples"] = json!([{ "where": [{ "field": "name", "equals": "Ann" }], "sort": ["visits"], "limit": 10 }]);
+    query
 }
 
 /// An update of a document, without its context and conditions.

@@ -75,8 +75,9 @@ fn props_change() -> Json {
     let effective = described(effective, or_null(of_type("integer")));
     let members = json!({
         "props": described(props, schema("Document")), "expire_after_ms": effective, "changes_retention_ms": effective,
+        "index_builds": described("Read-only, and ignored.", schema("Document")),
     });
-    let mut change = object(members, &["expire_after_ms", "changes_retention_ms"]);
+    let mut change = object(members, &["expire_after_ms", "changes_retention_ms", "index_builds"]);
     change["examples"] = json!([{ "props": { "changes_retention_ms": "1h" } }]);
     change
 }

@@ -1,0 +1,149 @@
+//! The declarations in the bucket property `indexes`.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::domain::cell::Path;
+use crate::domain::datatype::document::{component, name_text, parse_name};
+use crate::domain::key::quoted;
+use crate::domain::part::DEPTH_MAX;
+
+const INDEXES_MAX: usize = 16;
+pub(crate) const FIELDS_MAX: usize = 8;
+const NAME_BYTES_MAX: usize = 64;
+const FIELD_BYTES_MAX: usize = 1024;
+
+/// A name in a document, or the path to a nested name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "FieldJson", into = "FieldJson")]
+pub(crate) struct Field {
+    pub(crate) path: Path,
+    /// The top-level names on which its value depends.
+    roots: Vec<Bytes>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(untagged, expecting = "a field is a name, or a list of nested names")]
+enum FieldJson {
+    Name(String),
+    Path(Vec<String>),
+}
+
+impl Field {
+    pub(crate) fn new(path: Path) -> Self {
+        let roots = component::readings(&path).filter_map(|it| Some(it.fields().first()?.name.clone())).collect();
+        Self { path, roots }
+    }
+
+    /// Whether a change at this path, or inside it, can change the field's value.
+    #[inline]
+    pub(super) fn depends_on(&self, path: &Path) -> bool {
+        path.fields().first().is_some_and(|first| self.roots.contains(&first.name))
+    }
+}
+
+impl TryFrom<FieldJson> for Field {
+    type Error = String;
+
+    fn try_from(json: FieldJson) -> Result<Self, String> {
+        let names = match json {
+            FieldJson::Name(name) => vec![name],
+            FieldJson::Path(names) => names,
+        };
+        if !(1..=DEPTH_MAX).contains(&names.len()) || names.iter().map(String::len).sum::<usize>() > FIELD_BYTES_MAX {
+            return Err(format!("a field has 1 to {DEPTH_MAX} names, with at most {FIELD_BYTES_MAX} bytes"));
+        }
+        let names: Option<Vec<_>> = names.into_iter().map(|name| parse_name(&name.into())).collect();
+        Ok(Self::new(Path::of_names(names.ok_or("a name starts with a single $: write it as $$")?)))
+    }
+}
+
+impl From<Field> for FieldJson {
+    fn from(field: Field) -> Self {
+        let mut names: Vec<_> = field.path.fields().iter().map(|it| name_text(&it.name).into_owned()).collect();
+        if names.len() == 1 { Self::Name(names.remove(0)) } else { Self::Path(names) }
+    }
+}
+
+/// The fields of an index or a sort.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Fields(pub(crate) Vec<Field>);
+
+/// Shows the JSON list.
+impl fmt::Display for Fields {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}", serde_json::to_string(self).unwrap_or_default())
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, expecting = r#"an index such as {"fields": ["email"]}"#)]
+pub(crate) struct Definition {
+    pub(crate) fields: Fields,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) unique: bool,
+}
+
+/// The indexes of a bucket, by their names.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(transparent)]
+pub struct Definitions(pub(crate) BTreeMap<String, Definition>);
+
+impl Definitions {
+    pub(crate) fn parse(json: &str) -> Result<Self, String> {
+        // An error of a `Value` has no position, which would refer to a text that the client has not seen.
+        let value: serde_json::Value = serde_json::from_str(json).map_err(|error| error.to_string())?;
+        let all: BTreeMap<String, Definition> = serde_json::from_value(value).map_err(|error| error.to_string())?;
+        if all.len() > INDEXES_MAX {
+            return Err(format!("a bucket is limited to {INDEXES_MAX} indexes"));
+        }
+        for (at, (name, Definition { fields, .. })) in all.iter().enumerate() {
+            let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"_-".contains(&byte);
+            let reason = if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_allowed) {
+                format!("needs a name of up to {NAME_BYTES_MAX} lowercase letters, digits, _ and -")
+            } else if !(1..=FIELDS_MAX).contains(&fields.0.len()) {
+                format!("needs 1 to {FIELDS_MAX} fields")
+            } else if fields.0.iter().enumerate().any(|(at, field)| fields.0[..at].contains(field)) {
+                "has a field twice".to_owned()
+            } else if all.values().take(at).any(|other| other.fields == *fields) {
+                "has the same fields as another".to_owned()
+            } else {
+                continue;
+            };
+            return Err(format!("the index `{}` {reason}", quoted(name.as_bytes())));
+        }
+        Ok(Self(all))
+    }
+
+    pub(crate) fn to_json(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default()
+    }
+}
+
+/// An index that a store maintains.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FieldIndex {
+    /// An index that is dropped and declared again gets another id, and so does not find its old entries.
+    pub(crate) id: u64,
+    pub(crate) definition: Definition,
+}
+
+impl FieldIndex {
+    /// The name of the secondary index that has the entries. No index of a plain object can have this name.
+    pub(crate) fn stored_name(&self) -> Bytes {
+        format!("${:x}", self.id).into()
+    }
+
+    /// The id in a [stored name](Self::stored_name), unless that belongs to plain objects.
+    pub(crate) fn id_in(stored_name: &[u8]) -> Option<u64> {
+        u64::from_str_radix(str::from_utf8(stored_name.strip_prefix(b"$")?).ok()?, 16).ok()
+    }
+
+    pub(crate) fn fields(&self) -> &[Field] {
+        &self.definition.fields.0
+    }
+}
