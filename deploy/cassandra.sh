@@ -63,6 +63,10 @@ In another terminal, write through one server, kill a node, read through another
     $scripts/node.sh kill 2 $dir/cassandra
     $ombak --config $dir/b.toml get users alice
     $scripts/node.sh start 2 $dir/cassandra
+To try a server's failure, kill one of the processes ${servers[*]}, and start it again with the command "serve".
 Ctrl-C stops the servers and the nodes.
 END
+# The nodes keep running when all servers have ended.
+sleep infinity 9>&- &
+servers+=($!)
 wait

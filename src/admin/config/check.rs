@@ -1,6 +1,7 @@
 //! Checks the range of each value, and whether the limits fit each other.
 
 use super::keys::Config;
+use super::values::Durability;
 use super::values::{OFF, Replicas, StoreKind, keyspace_by_n_val};
 
 /// Riak has the same upper limit, because it treats a longer length as an error.
@@ -237,6 +238,19 @@ fn check_cassandra(config: &Config) -> Result<(), (&'static str, String)> {
     let names_keyspace = |entry: &&String| keyspace_by_n_val(entry).is_some_and(|(_, keyspace)| is_name(keyspace));
     if let Some(entry) = config.cassandra_keyspaces_by_n_val.iter().find(|entry| !names_keyspace(entry)) {
         return Err(("cassandra_keyspaces_by_n_val", format!("`{entry}` is not N=KEYSPACE, for example 5=ombak_n5")));
+    }
+    let names_replicas = |entry: &str| {
+        entry.split_once(':').is_some_and(|(name, count)| {
+            name.trim().starts_with('\'') && count.trim().trim_matches('\'').parse::<u32>().is_ok()
+        })
+    };
+    if !config.cassandra_replication.is_empty() && !config.cassandra_replication.split(',').all(names_replicas) {
+        return Err(("cassandra_replication", r#"must have the form "'east': 3, 'west': 3""#.to_owned()));
+    }
+    if matches!(config.durability, Durability::Relaxed { interval_ms: ..10_000 }) {
+        let reason =
+            r#"must be "fsync" or at least "relaxed:10000", because Cassandra may sync only every ten seconds"#;
+        return Err(("durability", reason.to_owned()));
     }
     if config.cassandra_username.is_empty() != config.cassandra_password_file.as_os_str().is_empty() {
         return Err(("cassandra_password_file", "the user name and the password file must be set together".to_owned()));

@@ -59,24 +59,24 @@ config_keys! {
     cassandra_tls_key_file: PathBuf = PathBuf::new(),
         "PEM file with the private key for cassandra_tls_certificate_file.";
     cassandra_write_deadline_ms: u64 = 5000,
-        "Time limit for a write to Cassandra. A write that takes longer is never acknowledged. Must be the same on all servers.";
+        "Time limit for a write to Cassandra. A write that takes longer is never acknowledged. If unset, the value stored in the keyspace applies.";
     cassandra_clock_skew_ms_max: u64 = 250,
         "Maximum allowed clock difference between any two servers. A server rejects writes if its clock is too far \
-         from the cluster's clocks. Must be the same on all servers.";
+         from the cluster's clocks. If unset, the value stored in the keyspace applies.";
     cassandra_lease_ms: u64 = 15_000,
-        "Duration of the lease that a server must hold in order to write. Must be the same on all servers.";
+        "Duration of the lease that a server must hold in order to write. If unset, the value stored in the keyspace applies.";
     cassandra_servers_max: u32 = 256,
         "Maximum number of Ombak servers that can write concurrently.";
     #[serde(deserialize_with = "deserialize_addresses")]
     cassandra_keyspaces_by_n_val: Vec<String> = Vec::new(),
-        "List of additional keyspaces for bucket types that need a different replication factor. For example, \"5=ombak_n5\" stores types with n_val 5 in ombak_n5. A bucket type never moves to another keyspace. Must be the same on all servers.";
+        "List of additional keyspaces for bucket types that need a different replication factor. For example, \"5=ombak_n5\" stores types with n_val 5 in ombak_n5. A bucket type never moves to another keyspace. If unset, the value stored in the keyspace applies.";
     cassandra_datacenters: WritingDatacenters = WritingDatacenters::Single,
-        "Write mode for multiple datacenters. With \"single\", only one datacenter accepts writes. With \"each\", all datacenters accept writes, and every write waits for all of them. With \"local\", all accept writes, and a write waits only for the local datacenter. Must be the same on all servers.";
+        "Write mode for multiple datacenters. With \"single\", only one datacenter accepts writes. With \"each\", all datacenters accept writes, and every write waits for all of them. With \"local\", all accept writes, and a write waits only for the local datacenter. If unset, the value stored in the keyspace applies.";
     cassandra_quorum_floor: bool = true,
         "Whether reads and writes of plain objects always use a majority of replicas, even if the request asks for fewer. If disabled, acknowledged writes can be lost. Always enabled if `cassandra_datacenters` is \"local\".";
     cassandra_conditional: ConditionScope = ConditionScope::Server,
         "Scope in which conditional puts are atomic: one \"server\" or the whole \"cluster\". With \"cluster\", each \
-         conditional put costs two lightweight transactions. Must be the same on all servers. If this key is unset, \
+         conditional put costs two lightweight transactions. If this key is unset, \
          the server uses the value stored in the keyspace. The stored value is \"cluster\" for new keyspaces and \
          \"server\" for keyspaces created before 0.3.0.";
     #[serde(deserialize_with = "deserialize_addresses")]
@@ -311,7 +311,7 @@ config_keys! {
     drain_timeout_ms: u64 = 10_000,
         "How long to wait for requests in progress to finish during shutdown.";
     durability: Durability = Durability::Fsync,
-        "When to acknowledge a write. \"fsync\" waits until the write is on disk. \"relaxed:MS\" acknowledges it immediately, so a power failure can lose the last MS milliseconds of writes. With Cassandra, \"fsync\" requires that every node syncs its commit log before it acknowledges, and any relaxed value leaves that to the nodes.";
+        "When to acknowledge a write. \"fsync\" waits until the write is on disk. \"relaxed:MS\" acknowledges it immediately, so a power failure can lose the last MS milliseconds of writes. With Cassandra, \"fsync\" requires that every node syncs its commit log before it acknowledges, and \"relaxed:10000\" or more leaves that to the nodes.";
     store_memory_bytes_max: u64 = 0,
         "Memory limit for the store's memtables, block cache, filters and indexes. 0 means a quarter of the available memory, taking cgroup limits and `ulimit -d` into account.";
     cache_size_bytes: u64 = 0,

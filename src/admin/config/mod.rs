@@ -122,6 +122,10 @@ impl Settings {
             .deserialize()
             .map_err(|error| bad_value(&origins, &key(&error), error.kind.to_string()))?;
         defaults::adjust(&mut config, |key| origin_of(&origins, key) != Origin::Default);
+        if !config.cassandra_contact_points.is_empty() && origin_of(&origins, "store") == Origin::Default {
+            let reason = r#"needs store = "cassandra", or store = "embedded" to leave the cluster unused"#;
+            return Err(bad_value(&origins, "cassandra_contact_points", reason.to_owned()));
+        }
         for check in [check, proxies::check, archive::check, group::check] {
             check(&config).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
         }

@@ -314,6 +314,7 @@ fn a_cluster_needs_its_keys_and_none_of_the_embedded_store() {
         ("cassandra_tls_key_file", "cassandra_tls_certificate_file = 'a'"),
         ("cassandra_tls_certificate_file", "cassandra_tls_certificate_file = 'a'\ncassandra_tls_key_file = 'b'"),
         ("cassandra_lease_ms", "cassandra_lease_ms = 1"),
+        ("cassandra_replication", "cassandra_replication = 'dc1: 3'"),
         ("grpc_listen", "grpc_listen = '127.0.0.1:5678'"),
         ("durability", "durability = 'relaxed:10'"),
         ("cache_size_bytes", "cache_size_bytes = 10000000"),
@@ -323,6 +324,8 @@ fn a_cluster_needs_its_keys_and_none_of_the_embedded_store() {
         let line = refused(Some(&format!("{others}\n{lines}")), &[]);
         assert!(line.starts_with(&format!("key `{key}` (")), "{line}");
     }
+    assert!(refused(Some(&file.replace("store = 'cassandra'", "")), &[]).contains("needs store = "));
+    loaded(Some(&file.replace("'cassandra'", "'embedded'")), &[]);
 }
 
 #[test]

@@ -67,6 +67,9 @@ async fn adopting<T, F: Future<Output = Result<T, SetupError>>>(
             if settings.origin(key) == Origin::Default =>
         {
             let unfit = |error: ConfigError| refused(SessionError::Unfit(error.to_string()).into());
+            let adopted = stored.iter().filter(|(key, _)| settings.origin(key) == Origin::Default);
+            let adopted: Vec<_> = adopted.map(|(key, value)| format!("{key} = {value:?}")).collect();
+            tracing::info!("using the keyspace's shared settings: {}", adopted.join(", "));
             let settings = settings.adopting(&stored).map_err(unfit)?;
             Ok((open(cluster(&settings.config)?, &settings).await.map_err(refused)?, settings))
         }
@@ -126,7 +129,7 @@ pub(crate) async fn apply_schema(settings: &Settings) -> Result<(bool, Vec<Strin
     let mut behaviour = behaviour(settings);
     behaviour.keys.retain(|(key, _)| settings.origin(key) != Origin::Default);
     let (cluster, tables) = (cluster(&settings.config)?, Tables::of(settings)?);
-    let mut omitted = SHARED_KEYS.to_vec();
+    let mut omitted = [&SHARED_KEYS[..], &["cassandra_replication"]].concat();
     omitted.retain(|key| settings.origin(key) == Origin::Default);
     setup::apply(&cluster, &tables.schema(), Some(&behaviour), &omitted).await.map_err(refused)
 }

@@ -111,10 +111,10 @@ impl Blocks {
 
     async fn read(&mut self) -> Result<Block, StoreError> {
         let mut torn: Option<Block> = None;
-        for _ in 0..ATTEMPTS_MAX {
+        for attempt in 0..ATTEMPTS_MAX {
             self.await_last_writes().await?;
             let block = match &torn {
-                Some(torn) => self.read_at_once(torn).await?,
+                Some(torn) => self.read_at_once(torn, attempt).await?,
                 None => Some(self.read_pages().await?),
             };
             let at = self.reader.begin(&self.name);
@@ -198,10 +198,11 @@ impl Blocks {
     }
 
     /// Reads the rows of a torn block again. Returns `None` if they took several pages, or may have a part of a write.
-    async fn read_at_once(&self, torn: &Block) -> Result<Option<Block>, StoreError> {
+    async fn read_at_once(&self, torn: &Block, attempt: usize) -> Result<Option<Block>, StoreError> {
         let (reader, partition, at) = (&self.reader, rows::partition(&self.name), self.reader.begin(&self.name));
-        // The object may have grown.
-        let (rows_max, is_whole) = (torn.rows.len() * 3 / 2 + PAGE_ROWS, self.is_whole(Some(torn)));
+        // The object may have grown, so each attempt allows more rows.
+        let rows_max = (torn.rows.len() << attempt).min(ROWS_MAX * 3 / 2) + PAGE_ROWS;
+        let is_whole = self.is_whole(Some(torn));
         let stream = match is_whole {
             true => Stream::new(partition, rows::sections_to(CONTENT), rows_max),
             false => Stream::new(partition, self.range(torn.until.as_ref()), rows_max).among(self.writers().collect()),

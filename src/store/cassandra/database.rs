@@ -244,7 +244,7 @@ pub enum Objection {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum DatabaseError {
     /// Fewer replicas are available than needed, or no node could be reached. Nothing was changed.
-    #[error("{had} of {wanted} replicas are available")]
+    #[error("too few replicas are available")]
     Unavailable {
         /// How many are needed.
         wanted: u32,
@@ -252,7 +252,7 @@ pub enum DatabaseError {
         had: u32,
     },
     /// Fewer replicas than needed have answered in time.
-    #[error("{had} of {wanted} replicas responded in time")]
+    #[error("too few replicas responded in time")]
     TimedOut {
         /// How many are needed.
         wanted: u32,

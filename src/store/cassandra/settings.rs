@@ -112,12 +112,13 @@ fn scope(claims: bool) -> &'static str {
 fn difference(key: &str, here: &str, found: &str, is_fixed: bool) -> String {
     if is_fixed {
         return format!(
-            "{key} is {here} here, but the cluster was set up with {found}: all servers must use the same value"
+            "{key} is {here} here, but the cluster was set up with {found}: all servers must use the same value, \
+             so remove the key"
         );
     }
     format!(
-        "{key} is {here:?} here, but {found:?} in the keyspace: all servers must use the same value. To change the \
-         keyspace's value, run `ombak cassandra schema --apply` with the new value"
+        "{key} is {here:?} here, but {found:?} in the keyspace: all servers must use the same value. Remove the key, or \
+         change the keyspace's value with `ombak cassandra schema --apply`"
     )
 }
 

@@ -96,7 +96,16 @@ pub(crate) async fn apply(
     let session = connect_locally(options).await?;
     let creates = create(&session, options, schema).await?;
     shorten_waits(&session, schema).await?;
-    Ok((creates, settings::change(&session, options, behaviour, omitted).await?))
+    let mut told = settings::change(&session, options, behaviour, omitted).await?;
+    if !omitted.contains(&"cassandra_replication")
+        && let Ok(found) = replication(&session, schema.keyspace, &options.datacenter).await
+        && schema::replicas_in(schema.replication).any(|(name, wanted)| found.get(name) != Some(&wanted.to_string()))
+    {
+        told.push(
+            "the keyspace's replication differs from cassandra_replication: change it with ALTER KEYSPACE".into(),
+        );
+    }
+    Ok((creates, told))
 }
 
 /// Gives [`schema::SPECULATIVE_RETRY`] to the tables of earlier releases, unless an operator has chosen a value.

@@ -31,7 +31,7 @@ pub enum StoreError {
         reason: String,
     },
     /// The request needs more replicas than there are. Nothing was done.
-    #[error("{had} of {wanted} replicas are available")]
+    #[error("too few replicas are available")]
     Unavailable {
         /// How many it needs.
         wanted: u32,
@@ -39,7 +39,7 @@ pub enum StoreError {
         had: u32,
     },
     /// Too few replicas answered in time. If the request was a write, some replicas may have it, or get it later.
-    #[error("{had} of {wanted} replicas responded in time")]
+    #[error("too few replicas responded in time")]
     Unanswered {
         /// How many it needs.
         wanted: u32,

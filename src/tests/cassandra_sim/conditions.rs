@@ -10,7 +10,9 @@ use tokio::time::{Instant, sleep};
 
 use super::cluster::{Call, Cluster, Message, Network, TestClock};
 use super::front::Front;
-use crate::tests::requests::{change_numbers, counter, counter_at_least, field, in_counter, in_register, map, update};
+use crate::tests::requests::{
+    change_numbers, counter, counter_at_least, fetch, field, in_counter, in_register, map, update,
+};
 
 /// The section of markers.
 const PROOFS: i64 = 6;
@@ -123,6 +125,23 @@ async fn three_busy_servers_take_turns() {
         }
     };
     tokio::join!(busy(&first), busy(&second), busy(&third));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_finishes_while_another_server_multiplies_the_size_of_its_map() {
+    for delay_ms in (5..100).step_by(10) {
+        let [one, other] = shop(Network::Calm, 1, true).await;
+        let add = |numbers| update("maps", "m", map(&[], &[in_register("r", "v"), change_numbers("s", numbers, 0..0)]));
+        one.ask(&add(0..300)).await.unwrap();
+        other.ask(&add(300..301)).await.unwrap();
+        let growing = async {
+            sleep(Duration::from_millis(delay_ms)).await;
+            one.ask(&add(301..3000)).await.unwrap();
+        };
+        other.link.delay_reads(Duration::from_millis(10));
+        let request = fetch("maps", "m");
+        tokio::join!(other.ask(&request), growing).0.unwrap();
+    }
 }
 
 #[tokio::test(start_paused = true)]

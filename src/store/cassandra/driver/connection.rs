@@ -106,10 +106,10 @@ pub enum SessionError {
     Database(#[from] DatabaseError),
 }
 
-impl From<NewSessionError> for SessionError {
+impl SessionError {
     /// Keeps the part that says what is wrong. The driver wraps it several times.
-    fn from(error: NewSessionError) -> Self {
-        let reason = match error {
+    fn reason(error: NewSessionError) -> String {
+        match error {
             NewSessionError::MetadataError(MetadataError::ConnectionPoolError(ConnectionPoolError::Broken {
                 last_connection_error: ConnectionError::ConnectionSetupRequestError(setup),
             })) => match setup.error {
@@ -123,8 +123,7 @@ impl From<NewSessionError> for SessionError {
                 last_connection_error,
             })) => last_connection_error.to_string(),
             error => error.to_string(),
-        };
-        Self::Connect { reason }
+        }
     }
 }
 
@@ -198,6 +197,8 @@ async fn connect_to(
     if let Some((user, password)) = &options.login {
         builder = builder.user(user, password);
     }
+    let unreachable =
+        |reason| SessionError::Connect { reason: format!("{reason} (tried {})", options.contact_points.join(", ")) };
     for attempt in 1..=CONNECTS_MAX {
         match timeout(CONNECT_TIMEOUT, builder.build()).await {
             Ok(Err(error)) if may_pass(&error) && attempt < CONNECTS_MAX => {
@@ -205,13 +206,13 @@ async fn connect_to(
                     "the Cassandra nodes are not responding; reconnecting"
                 );
             }
-            Ok(built) => return Ok(built?),
+            Ok(built) => return built.map_err(|error| unreachable(SessionError::reason(error))),
             Err(_) => {
                 tracing::info!("the Cassandra nodes did not respond in time")
             }
         }
     }
-    Err(SessionError::Connect { reason: "the Cassandra nodes are not responding".to_owned() })
+    Err(unreachable("the Cassandra nodes are not responding".to_owned()))
 }
 
 /// Runs [`EARLIER_TIMER`] again and again.
