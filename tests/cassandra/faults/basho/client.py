@@ -32,7 +32,7 @@ for number in itertools.count():
         try:
             step(str(number))
             print(step.__name__ + " ok")
-        except Exception as error:
-            print("{} failed: {!r}".format(step.__name__, error))
+        except Exception as error:  # noqa: BLE001 - the test judges every failure.
+            print("{} failed: {!r}".format(step.__name__, error))  # noqa: UP032 - this runs on Python 2.
             break
     time.sleep(0.05)
