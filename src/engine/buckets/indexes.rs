@@ -3,16 +3,21 @@
 //! A new unique index is first *pending*: it is built and enforced, but is in no record. The property changes only after
 //! the index has shown no duplicates, so a failure or a crash leaves nothing to undo.
 
+use std::time::Duration;
+
 use tokio::sync::MutexGuard;
+use tokio::time::timeout;
 
 use super::Buckets;
 use super::records::Change;
-use crate::domain::expiry_rules::Scope;
+use crate::domain::expiry_rules::{Rule, Scope};
 use crate::domain::key::BucketName;
 use crate::domain::props::{BucketProps, INDEXES, PropertyError, PropsError, Reason};
 use crate::domain::query::QueryError;
 use crate::domain::query::definition::{Definition, FieldIndex};
 use crate::support::receipt::StoreError;
+
+const RULES_PATIENCE: Duration = Duration::from_secs(60);
 
 /// Keeps the pending indexes of a change.
 pub(super) struct Declaring<'a> {
@@ -23,6 +28,22 @@ pub(super) struct Declaring<'a> {
 impl Drop for Declaring<'_> {
     fn drop(&mut self) {
         self.buckets.set_pending(None);
+    }
+}
+
+impl Declaring<'_> {
+    /// Drops the pending indexes, and waits until the store has stopped enforcing those that are no longer wanted.
+    pub(super) async fn finish(self) {
+        let (buckets, mut changes) = (self.buckets, self.buckets.changes());
+        buckets.set_pending(None);
+        let is_outdated = |rule: &Rule| {
+            let wanted = buckets.wanted_indexes(&rule.scope);
+            rule.indexes.iter().any(|index| index.definition.unique && !wanted.contains(&index.definition))
+        };
+        let updated =
+            async { while buckets.expiry_rules().all().any(is_outdated) && changes.changed().await.is_ok() {} };
+        // A store that cannot write its rules refuses the clients' writes too.
+        let _ = timeout(RULES_PATIENCE, updated).await;
     }
 }
 
@@ -143,6 +164,7 @@ impl Buckets {
             let find = self.declarations.find_violations.get().ok_or(StoreError::Closed)?;
             let examples = find(scope.clone(), definition).await?;
             if !examples.is_empty() {
+                declaring.finish().await;
                 return Err(refusal(format!("{fields} is not unique: see the maps {}", examples.join("; "))).into());
             }
         }

@@ -239,8 +239,11 @@ impl Buckets {
         &self,
         mut decide: impl FnMut() -> Result<Option<Change>, E> + Send + Sync,
     ) -> Result<(), E> {
-        let _declaring = self.prepare_indexes(&mut decide).await?;
+        let declaring = self.prepare_indexes(&mut decide).await?;
         self.change_here(&mut decide).await?;
+        if let Some(declaring) = declaring {
+            declaring.finish().await;
+        }
         if let Some(records) = self.shared.store.mode().shared_records() {
             records.propagate().await;
         }

@@ -114,6 +114,8 @@ fn a_write_or_transaction_that_repeats_a_unique_value_changes_nothing() {
     client.write("PATCH", &format!("{BUCKET}/props"), json!({ "props": { "expire_at_field": "until_register" } }));
     client.write("POST", &key("maps", "b"), json!({ "update": { "until_register": "2020-01-01T00:00:00Z" } }));
     put(client, "e", json!({ "address": "x" }));
+    client.write("PATCH", &format!("{BUCKET}/props"), json!({ "props": { "indexes": {} } }));
+    put(client, "f", json!({ "address": "x" }));
 }
 
 /// Sixteen clients try to register each address. Returns the number of owners of each address.

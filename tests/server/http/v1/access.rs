@@ -46,7 +46,7 @@ fn operations(server: &Server) -> Vec<[String; 4]> {
             let name = operation["operationId"].as_str().unwrap();
             let (bucket_type, key, query, body) = match name {
                 "put" => ("default", "k", "", r#"{"value":"v"}"#),
-                "update" => ("maps", "k", "", "{}"),
+                "update" | "query" => ("maps", "k", "", "{}"),
                 "delete" => ("maps", "other", "", ""),
                 "set_props" => ("default", "", "", r#"{"props":{"changes_retention_ms":"1h"}}"#),
                 "reset_props" => ("default", "", "", ""),
@@ -71,7 +71,7 @@ fn operations(server: &Server) -> Vec<[String; 4]> {
             ]);
         }
     }
-    assert_eq!(operations.len(), 28);
+    assert_eq!(operations.len(), 29);
     operations
 }
 
@@ -123,6 +123,11 @@ fn every_route_needs_its_grant_and_no_other() {
         expect_status(if is_open { 200 } else { 426 }, &ask(&server, &format!("{method} {path}"), &[], body));
         if name == "top" {
             // It needs several permissions, and has its own test.
+            continue;
+        }
+        if name == "query" {
+            let statuses = ["only-index", "only-get", "but-index", "but-get", "but-put"].map(status);
+            assert_eq!(statuses, ["403", "403", "403", "403", "200"]);
             continue;
         }
         let permission = permission_of(name);
