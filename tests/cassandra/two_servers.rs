@@ -38,7 +38,8 @@ fn no_increment_or_append_is_lost_between_two_servers() {
 #[test]
 fn queries_agree_with_a_filter_while_two_servers_write() {
     let (keyspace, random) = (format!("two_queries_{}", std::process::id()), &mut fastrand::Rng::with_seed(seed()));
-    let servers = [(); 2].map(|()| Server::start_with(&settings(&keyspace, "60s")));
+    // A build first waits for the write deadline.
+    let servers = [(); 2].map(|()| Server::start_with(&settings(&keyspace, "10s")));
     fill(&servers[0], random);
     let path = format!("{BUCKET}/props");
     wait_until("both servers know the expiry", || {
