@@ -12,21 +12,27 @@ check() { # patterns command...
     [ ${#files[@]} = 0 ] || "$@" "${files[@]}"
 }
 
-from_npm() { # program argument...
-    npm install --silent --prefix "$tools" eslint@9 @eslint/js@9 globals@16 typescript@5 typescript-eslint@8 @types/node@20 undici@6
-    cp .ci/eslint.config.cjs "$tools"
-    "$tools/node_modules/.bin/$1" "${@:2}"
+# typescript-eslint needs the JavaScript API of TypeScript 6, so it has its own directory.
+eslint() { # file...
+    npm install --silent --prefix "$tools/eslint" eslint@10 @eslint/js@10 globals@17 typescript@6.0 typescript-eslint@8
+    cp .ci/eslint.config.cjs "$tools/eslint"
+    "$tools/eslint/node_modules/.bin/eslint" --config "$tools/eslint/eslint.config.cjs" "$@"
+}
+
+tsc() { # argument...
+    npm install --silent --prefix "$tools" typescript@7 @types/node@26 undici@8
+    "$tools/node_modules/.bin/tsc" "$@"
 }
 
 [ -x "$tools/bin/pip" ] || python3 -m venv "$tools"
 "$tools/bin/pip" install -q --disable-pip-version-check mypy==2.5.0 ruff==0.17.8 httpx==0.29.0 httptools
 check '*.sh .ci/run' shellcheck --external-sources
-check '*.py' "$tools/bin/ruff" check --no-cache
+check '*.py' "$tools/bin/ruff" check --no-cache --target-version py315
 check '*.py :!tests' "$tools/bin/mypy" --strict --cache-dir "$tools/mypy"
-check '*.js *.mjs *.cjs clients/*.ts examples/*.mts' from_npm eslint --config "$tools/eslint.config.cjs"
-check '*.js *.mjs *.cjs :!tests :!.ci/eslint.config.cjs' from_npm tsc --allowJs --checkJs --strict --noEmit --skipLibCheck \
-    --module nodenext --typeRoots "$tools/node_modules/@types"
+check '*.js *.mjs *.cjs clients/*.ts examples/*.mts' eslint
+check '*.js *.mjs *.cjs :!tests :!.ci/eslint.config.cjs' tsc --allowJs --checkJs --strict --noEmit --skipLibCheck \
+    --module nodenext --types node --typeRoots "$tools/node_modules/@types"
 # tests/suites/libraries checks the types of the examples, against the installed package.
 rm -rf "$tools/library"
 cp -r clients/typescript "$tools/library"
-from_npm tsc --project "$tools/library" --noEmit
+tsc --project "$tools/library" --noEmit

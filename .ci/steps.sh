@@ -8,34 +8,41 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 # Installs the Debian packages whose programs are missing.
 tools() {
     local missing=() tool sudo=()
-    for tool in openssl pkg-config g++ strace curl zstd /usr/bin/time:time shellcheck chromium pkill:procps flock:util-linux promtool:prometheus mvn:maven \
-        etcd:etcd-server etcdctl:etcd-client go:golang-go faketime protoc:protobuf-compiler nc:netcat-openbsd h2load:nghttp2-client; do
+    for tool in openssl pkg-config g++ strace curl zstd /usr/bin/time:time shellcheck chromium pkill:procps flock:util-linux promtool:prometheus \
+        etcd:etcd-server etcdctl:etcd-client faketime protoc:protobuf-compiler nc:netcat-openbsd h2load:nghttp2-client; do
         command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}")
     done
     PATH=$PATH:/usr/sbin command -v haproxy >/dev/null || missing+=(haproxy)
     PATH=$PATH:/usr/sbin command -v nginx >/dev/null || missing+=(nginx-light)
     PATH=$PATH:/usr/sbin command -v ip >/dev/null || missing+=(iproute2)
     pkg-config --exists openssl 2>/dev/null || missing+=(libssl-dev)
-    python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3 python3-venv python3-pip)
-    [[ $(java -version 2>&1) =~ version\ \"(11|17)\. ]] || missing+=(openjdk-17-jre-headless)
+    # Only Cassandra runs on Java 17.
+    compgen -G '/usr/lib/jvm/*-17-*/bin/java' >/dev/null || missing+=(openjdk-17-jre-headless)
     # The unprivileged tests cannot use a Python in root's home directory.
     [ -x /usr/bin/python3 ] || missing+=(python3)
-    command -v javac >/dev/null || missing+=(openjdk-17-jdk-headless)
     if [ ${#missing[@]} -gt 0 ]; then
         [ "$(id -u)" = 0 ] || sudo=(sudo)
         "${sudo[@]}" apt-get update
         # With this run level the services of Prometheus, HAProxy and etcd do not start.
         "${sudo[@]}" env RUNLEVEL=1 apt-get install -y --no-install-recommends "${missing[@]}"
     fi
-    if ! node -e 'process.exit(process.versions.node.split(".")[0] >= 20 ? 0 : 1)' || ! npm --version; then
-        echo "Node 20 or later and npm are missing."
-        return 1
-    fi
+    need_version Python 3.15 python3 --version
+    need_version Node 26 node --version
+    need_version Go 1.27 go version
+    need_version Java 25 javac --version
+    need_version Maven 3.10 mvn --batch-mode --version
+}
+
+# Debian's packages of these languages are too old.
+need_version() { # name version command...
+    local found
+    found=$("${@:3}" | grep -oE '[0-9]+(\.[0-9]+)*' | sed -n 1p) || true
+    printf '%s\n' "$2" "$found" | sort --version-sort --check=quiet || { echo "$1 $2 or later is missing."; return 1; }
 }
 
 # Checks the hosted workflow.
 workflow() {
-    local dir=$PWD/target/actionlint version=1.7.7
+    local dir=$PWD/target/actionlint version=1.7.12
     if [ ! -x "$dir/bin/actionlint" ] && command -v micromamba >/dev/null; then
         micromamba create -qy -p "$dir" -c conda-forge "actionlint=$version"
     elif [ ! -x "$dir/bin/actionlint" ]; then

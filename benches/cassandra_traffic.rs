@@ -69,7 +69,8 @@ impl Frame {
         from.read_exact(&mut bytes[HEADER_BYTES..])?;
         let body = &bytes[HEADER_BYTES..];
         let is_compressed = bytes[1] & 1 == 1 && !body.is_empty();
-        let body = if is_compressed { lz4_flex::decompress(&body[4..], number(body)).unwrap() } else { body.to_vec() };
+        let body =
+            if is_compressed { lz4_flex::block::decompress(&body[4..], number(body)).unwrap() } else { body.to_vec() };
         Ok(Frame { bytes, body })
     }
 

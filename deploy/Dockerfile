@@ -1,5 +1,5 @@
 # Builds the image from source: docker build -f deploy/Dockerfile -t ombak .
-FROM docker.io/library/rust:1.95-bookworm AS build
+FROM docker.io/library/rust:1.100-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends jq && rustup component add llvm-tools
 WORKDIR /src
 COPY . .

@@ -3,6 +3,7 @@
 # (default: ./ombak-cluster), and stay there for the next start. It needs Linux, Java 17, Maven and 3 GB of memory. At the first
 # start, Maven downloads Cassandra. The nodes listen on 127.0.0.1 to 127.0.0.3, without a password.
 #   OMBAK   the program (default: the release build, or else `ombak`)
+#   CASSANDRA_JAVA   the program of Java 17 (default: the one in /usr/lib/jvm, or else `java`)
 set -euo pipefail
 [[ ${1:-} != -* ]] || { sed -n '2,/^set/s/^# //p' "$0"; exit 2; }
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
@@ -10,7 +11,7 @@ scripts=$root/tests/cassandra
 built=$root/target/release/ombak
 [ -x "$built" ] || built=ombak
 ombak=${OMBAK:-$built}
-for program in java mvn "$ombak"; do
+for program in mvn "$ombak"; do
     command -v "$program" >/dev/null || { echo "no program $program: see $0 --help" >&2; exit 2; }
 done
 mkdir -p "${1:-ombak-cluster}"

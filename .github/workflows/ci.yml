@@ -19,7 +19,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 40
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Some tests create namespaces and mount small disks in them.
       options: --privileged --init
     steps:
@@ -37,7 +37,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 165
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4
@@ -57,7 +57,7 @@ jobs:
     needs: [lane, nightly]
     runs-on: ubuntu-latest
     timeout-minutes: 90
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     permissions:
       contents: write
     steps:

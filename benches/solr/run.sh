@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # run.sh : measures the build and the queries of `cargo bench --bench search` on Solr, which runs inside its client, without a cache of
-# results. So it reads no store, and needs no HTTP. It needs Java 17 and Maven.
+# results. So it reads no store, and needs no HTTP. It needs Java and Maven.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 work=$(mktemp -d)

@@ -1,10 +1,10 @@
 module example
 
-go 1.19
+go 1.27
 
 require (
-	github.com/bufbuild/protocompile v0.9.0
-	google.golang.org/protobuf v1.33.0
+	github.com/bufbuild/protocompile v0.14.1
+	google.golang.org/protobuf v1.36.12
 )
 
-require golang.org/x/sync v0.6.0 // indirect
+require golang.org/x/sync v0.25.0 // indirect

@@ -143,7 +143,7 @@ impl HybridClock {
     /// identity of the other.
     fn go_on_as(&self, actor: ActorId, next_issued: impl Fn(u64) -> u64) {
         self.asks_after.store(0, Ordering::Release);
-        let _ = self.issued.fetch_update(Ordering::AcqRel, Ordering::Acquire, |issued| Some(next_issued(issued)));
+        let _ = self.issued.try_update(Ordering::AcqRel, Ordering::Acquire, |issued| Some(next_issued(issued)));
         self.actor.store(actor.0, Ordering::Release);
     }
 }

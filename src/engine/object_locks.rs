@@ -29,7 +29,7 @@ pub(super) struct ObjectLocks {
     hasher: RandomState,
 }
 
-type List = SmallVec<[Held; 1]>;
+type List = SmallVec<Held, 1>;
 
 /// A lock that somebody holds.
 struct Held {

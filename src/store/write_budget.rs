@@ -95,7 +95,7 @@ impl WriteBudget {
         let is_closed = self.0.is_closed.load(Ordering::Acquire);
         // The sum must never exceed the budget, not even for a moment. Otherwise another writer could see a full budget
         // and wait, and nobody would wake it.
-        let taken = self.0.reserved.fetch_update(Ordering::AcqRel, Ordering::Acquire, |reserved| {
+        let taken = self.0.reserved.try_update(Ordering::AcqRel, Ordering::Acquire, |reserved| {
             let fits = held.saturating_add(reserved).saturating_add(bytes) <= self.0.bytes_max;
             (fits || is_closed).then(|| reserved.saturating_add(bytes))
         });
@@ -165,7 +165,7 @@ impl WriteBudget {
         let lasts_us = ((bytes as u64).saturating_mul(1_000_000) / rate).min(TURN_US_MAX);
         let now_us = self.now_us();
         let next = |at_us: u64| Some(at_us.max(now_us).saturating_add(lasts_us));
-        let at_us = self.0.next_at_us.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).unwrap_or_default();
+        let at_us = self.0.next_at_us.try_update(Ordering::Relaxed, Ordering::Relaxed, next).unwrap_or_default();
         Some(self.0.begun + Duration::from_micros(at_us.max(now_us)))
     }
 

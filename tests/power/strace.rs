@@ -65,7 +65,7 @@ impl<'a> Call<'a> {
                 _ => name.to_owned(),
             }
         };
-        pieces.chunks_exact(2).map(|piece| name((piece[0], piece[1]))).collect()
+        pieces.as_chunks().0.iter().map(|&[first, second]| name((first, second))).collect()
     }
 }
 

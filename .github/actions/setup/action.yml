@@ -14,7 +14,20 @@ runs:
       shell: bash
     - uses: actions/setup-node@v4
       with:
-        node-version: 20
+        node-version: 26
+    - uses: actions/setup-python@v5
+      with:
+        python-version: "3.15"
+    - uses: actions/setup-go@v5
+      with:
+        go-version: "1.27"
+    - uses: actions/setup-java@v4
+      with:
+        distribution: temurin
+        java-version: 25
+    - uses: stCarolas/setup-maven@v5
+      with:
+        maven-version: 3.10.3
     - uses: actions/cache@v4
       with:
         path: |

@@ -1,12 +1,12 @@
 // The entry point for Node. It sends requests with undici's dispatcher, which is several times as fast as `fetch`.
 
-import { Agent } from "undici";
+import { Agent, type Dispatcher } from "undici";
 import { Ombak as Base } from "./client.js";
 import { type HttpResponse, NotSent, type Transport, onAbort, withFetch } from "./transport.js";
 
 export * from "./index.js";
 
-const agent = new Agent({ headersTimeout: 0, bodyTimeout: 0 });
+const agent = new Agent({ headersTimeout: 0, bodyTimeout: 0, allowH2: false });
 const forStreams = withFetch();
 
 const transport: Transport = (request) => {
@@ -15,13 +15,13 @@ const transport: Transport = (request) => {
     const { url, target, method, headers, body, timeoutMs, signal } = request;
     const response: HttpResponse = { status: 0, contentType: "", isReplayed: false, text: "" };
     const chunks: Buffer[] = [];
-    let abort: ((error: Error) => void) | undefined;
+    let started: Dispatcher.DispatchController | undefined;
     let failure: Error | undefined;
     const fail = (cause: Error & { code?: string }) => {
       if (failure) return;
-      failure = new (abort ? Error : NotSent)(cause.message || cause.code, { cause });
+      failure = new (started ? Error : NotSent)(cause.message || cause.code, { cause });
       settle(reject, failure);
-      abort?.(failure);
+      started?.abort(failure);
     };
     const timeOut = () => fail(new Error("the server did not respond in time"));
     const timer = setTimeout(timeOut, timeoutMs);
@@ -42,23 +42,21 @@ const transport: Transport = (request) => {
     agent.dispatch(
       { ...options, method: method as "GET", idempotent: false },
       {
-        onConnect: (stop) => (failure ? stop(failure) : (abort = stop)),
-        onHeaders(status, lines) {
-          response.status = status;
-          for (let at = 0; at < lines.length; at += 2) {
-            // Only a name of the right length is worth decoding.
-            const name = [12, 19].includes(lines[at].length) && lines[at].toString("latin1").toLowerCase();
-            if (name === "content-type") response.contentType = lines[at + 1].toString("latin1");
-            response.isReplayed ||= name === "idempotent-replayed";
-          }
-          return true;
+        onRequestStart(request) {
+          if (failure) request.abort(failure);
+          else started = request;
         },
-        onData: (chunk) => chunks.push(chunk) > 0,
-        onComplete() {
+        onResponseStart(_, status, headers) {
+          response.status = status;
+          response.contentType = String(headers["content-type"] ?? "");
+          response.isReplayed = "idempotent-replayed" in headers;
+        },
+        onResponseData: (_, chunk) => chunks.push(chunk),
+        onResponseEnd() {
           response.text = (chunks.length === 1 ? chunks[0] : Buffer.concat(chunks)).toString();
           settle(resolve, response);
         },
-        onError: fail,
+        onResponseError: (_, error) => fail(error),
       },
     );
   });

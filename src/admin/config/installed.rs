@@ -73,7 +73,7 @@ fn with_service_dir(mut layer: Layer, sources: &Sources) -> Layer {
         () => INSTALLED_DATA_DIR.into(),
     };
     if let Some(dir) = dir.to_str() {
-        layer.values.insert(DATA_DIR.to_owned(), dir.into());
+        layer.values.insert(DATA_DIR.to_owned(), dir);
     }
     layer
 }

@@ -182,7 +182,7 @@ pub(super) fn env_layer(sources: &Sources) -> Result<Layer, ConfigError> {
                 reason: "is not UTF-8".to_owned(),
             });
         };
-        layer.values.insert(key, text.into());
+        layer.values.insert(key, text);
     }
     Ok(layer)
 }
@@ -208,6 +208,6 @@ pub(super) fn flag_layer(flags: &Flags) -> Result<Layer, ConfigError> {
     Ok(Layer { source: LayerSource::Flag, values })
 }
 
-pub(super) fn to_dict<T: Serialize>(values: &T) -> Result<Dict, Box<figment::Error>> {
+pub(super) fn to_dict<T: Serialize>(values: &T) -> Result<Dict, figment::Error> {
     Ok(Value::serialize(values)?.into_dict().unwrap_or_default())
 }

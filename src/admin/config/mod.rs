@@ -137,7 +137,7 @@ impl Settings {
         let invalid = |key: &str, reason| bad_value(&self.origins, key, reason);
         let mut values = layers::to_dict(&self.config).map_err(|error| invalid("", error.to_string()))?;
         for (key, text) in stored.iter().filter(|(key, _)| self.origin(key) == Origin::Default) {
-            if let Some(value) = values.get_mut(*key) {
+            if let Some(value) = values.get_mut(key) {
                 *value =
                     normalize(key, text.as_str().into(), value, &Sources::default()).map_err(|it| invalid(key, it))?;
             }
@@ -190,7 +190,7 @@ impl Settings {
 
 /// The name of a key, or that of the first key inside it if it is a table.
 fn dotted(key: String, value: &Value) -> String {
-    match value.as_dict().and_then(Dict::first_key_value) {
+    match value.as_dict().and_then(|table| table.iter().next()) {
         Some((inner, value)) => dotted(format!("{key}.{inner}"), value),
         None => key,
     }

@@ -216,7 +216,7 @@ impl<S: AsyncWrite + Unpin> Wire<S> {
         }
         let count = {
             let rest = first.get(self.corrected.len()..).unwrap_or_default();
-            let parts: SmallVec<[_; 4]> =
+            let parts: SmallVec<_, 4> =
                 [&self.corrected[..], rest].map(io::IoSlice::new).into_iter().chain(others.iter().copied()).collect();
             ready!(poll_write_parts(stream, ctx, &parts))?
         };

@@ -178,7 +178,8 @@ impl Encoder {
 
     /// Gives the memory back, gives way to clients, and then waits until the caller takes the complete chunks.
     async fn send(&mut self) -> Result<(), DumpError> {
-        let kept = Some(self.memory.hand_over()).filter(|_| self.spill.end_round());
+        let memory = self.memory.hand_over();
+        let kept = self.spill.end_round().then_some(memory);
         if let Some((last, kept)) = self.ready.last_mut().zip(kept) {
             last.memory = kept;
         }

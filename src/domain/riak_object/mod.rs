@@ -93,7 +93,7 @@ impl RiakObject {
                 Ok(false) => object.siblings.push(content),
                 Err(damage @ StateError::Malformed(_)) => {
                     // In the default type, any value may begin like a counter.
-                    object.damage = Some(damage).filter(|_| !is_default_type);
+                    object.damage = (!is_default_type).then_some(damage);
                     object.siblings.push(content);
                 }
                 Err(error) => return Err(error),

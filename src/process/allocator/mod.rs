@@ -22,16 +22,12 @@ const NATURAL_ALIGNMENT: usize = 16;
 /// On Linux, [very large](mapped) blocks come from the system.
 pub struct Allocator;
 
-/// The number of mimalloc's option `purge_delay`.
-const PURGE_DELAY: mimalloc::mi_option_t = 15;
+/// The default of mimalloc's option `purge_delay`.
 const PURGE_DELAY_DEFAULT_MS: c_long = 1000;
 /// Its value while the server runs.
 const PURGE_DELAY_SERVING_MS: c_long = 60_000;
 
-/// The number of mimalloc's option `arena_reserve`.
-#[cfg(target_os = "linux")]
-const ARENA_RESERVE: mimalloc::mi_option_t = 23;
-/// Its default.
+/// The default of mimalloc's option `arena_reserve`.
 #[cfg(target_os = "linux")]
 const ARENA_RESERVE_DEFAULT_KIB: c_long = 1024 * 1024;
 
@@ -55,9 +51,9 @@ unsafe extern "C" fn fit_to_cap() {
     // SAFETY: the caller guarantees what `fit_to` needs. For the option, see `give_back_late`.
     unsafe {
         mapped::fit_to(cap);
-        if mimalloc::mi_option_get(ARENA_RESERVE) == ARENA_RESERVE_DEFAULT_KIB {
+        if mimalloc::mi_option_get(mimalloc::mi_option_arena_reserve) == ARENA_RESERVE_DEFAULT_KIB {
             let arena_kib = c_long::try_from(arena_kib).unwrap_or(c_long::MAX);
-            mimalloc::mi_option_set(ARENA_RESERVE, arena_kib.min(ARENA_RESERVE_DEFAULT_KIB));
+            mimalloc::mi_option_set(mimalloc::mi_option_arena_reserve, arena_kib.min(ARENA_RESERVE_DEFAULT_KIB));
         }
     }
 }
@@ -66,11 +62,11 @@ unsafe extern "C" fn fit_to_cap() {
 /// all the time, and memory that was returned must be cleared when it is used again. Under a full load of puts, that
 /// took a twentieth of the processor's time.
 pub fn give_back_late() {
-    // SAFETY: options may be read and set at any time, and an unknown option is ignored. If the value is not the
-    // default, the user has set it (`MIMALLOC_PURGE_DELAY`), or the number belongs to another option.
+    // SAFETY: options may be read and set at any time. If the value is not the default, the user has set it
+    // (`MIMALLOC_PURGE_DELAY`).
     unsafe {
-        if mimalloc::mi_option_get(PURGE_DELAY) == PURGE_DELAY_DEFAULT_MS {
-            mimalloc::mi_option_set(PURGE_DELAY, PURGE_DELAY_SERVING_MS);
+        if mimalloc::mi_option_get(mimalloc::mi_option_purge_delay) == PURGE_DELAY_DEFAULT_MS {
+            mimalloc::mi_option_set(mimalloc::mi_option_purge_delay, PURGE_DELAY_SERVING_MS);
         }
     }
 }
@@ -200,17 +196,20 @@ mod tests {
     }
 
     #[test]
-    fn the_option_that_is_set_is_the_purge_delay() {
-        // SAFETY: this only reads an option. Its default distinguishes it from its neighbours.
-        let delay = unsafe { mimalloc::mi_option_get(PURGE_DELAY) };
+    fn the_options_have_the_assumed_defaults() {
+        // SAFETY: this only reads an option.
+        let delay = unsafe { mimalloc::mi_option_get(mimalloc::mi_option_purge_delay) };
         assert!([PURGE_DELAY_DEFAULT_MS, PURGE_DELAY_SERVING_MS].contains(&delay), "{delay}");
         give_back_late();
         // SAFETY: this only reads an option.
-        assert_eq!(unsafe { mimalloc::mi_option_get(PURGE_DELAY) }, PURGE_DELAY_SERVING_MS);
+        assert_eq!(unsafe { mimalloc::mi_option_get(mimalloc::mi_option_purge_delay) }, PURGE_DELAY_SERVING_MS);
         #[cfg(target_os = "linux")]
         {
             // SAFETY: the same.
-            assert_eq!(unsafe { mimalloc::mi_option_get(ARENA_RESERVE) }, ARENA_RESERVE_DEFAULT_KIB);
+            assert_eq!(
+                unsafe { mimalloc::mi_option_get(mimalloc::mi_option_arena_reserve) },
+                ARENA_RESERVE_DEFAULT_KIB
+            );
         }
     }
 }

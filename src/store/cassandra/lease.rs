@@ -151,7 +151,7 @@ impl Leases {
         let grant = self.grant().ok_or(StoreError::NotGranted)?;
         let wall = self.clock.wall();
         let next = |drawn: u64| wall.0.max(drawn + 1).max(grant.after.0 + 1);
-        let drawn = self.drawn.fetch_update(Ordering::AcqRel, Ordering::Acquire, |drawn| Some(next(drawn)));
+        let drawn = self.drawn.try_update(Ordering::AcqRel, Ordering::Acquire, |drawn| Some(next(drawn)));
         let time = Time(next(drawn.unwrap_or_else(|drawn| drawn)));
         if time > grant.until { Err(StoreError::NotGranted) } else { Ok(Dot { actor: grant.actor, time }) }
     }

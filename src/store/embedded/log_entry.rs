@@ -333,7 +333,7 @@ pub(super) fn compressed(encoded: Vec<u8>) -> Vec<u8> {
         return encoded;
     }
     let gains =
-        |plain: &[u8]| Some(lz4_flex::compress_prepend_size(plain)).filter(|it| it.len() <= plain.len() / 8 * 7);
+        |plain: &[u8]| Some(lz4_flex::block::compress_prepend_size(plain)).filter(|it| it.len() <= plain.len() / 8 * 7);
     // The attempt takes as much memory again. So for a very large entry, samples decide whether to make it.
     let mut samples = encoded.chunks(COMPRESSED_BYTES_MIN).step_by(SAMPLED_ONE_IN);
     let is_promising = encoded.len() < SAMPLED_ONE_IN * COMPRESSED_BYTES_MIN || samples.any(|it| gains(it).is_some());
@@ -349,7 +349,7 @@ fn decompressed(bytes: &[u8]) -> Option<Bytes> {
     if size_bytes > compressed.len().saturating_mul(COMPRESSION_TIMES_MAX) {
         return None;
     }
-    let entry = lz4_flex::decompress(compressed, size_bytes).ok()?;
+    let entry = lz4_flex::block::decompress(compressed, size_bytes).ok()?;
     (entry.len() == size_bytes).then(|| entry.into())
 }
 
@@ -692,7 +692,7 @@ mod tests {
             changed[1..5].copy_from_slice(&size.to_le_bytes());
             assert!(LogEntry::decode(changed.into()).is_err(), "a size of {size}");
         }
-        let nested = [&[COMPRESSED][..], &lz4_flex::compress_prepend_size(&written)].concat();
+        let nested = [&[COMPRESSED][..], &lz4_flex::block::compress_prepend_size(&written)].concat();
         assert!(LogEntry::decode(nested.into()).is_err());
     }
 

@@ -153,7 +153,7 @@ fn take_integer(bytes: &[u8]) -> Option<(Integer, &[u8])> {
         return None;
     }
     let text: Vec<u8> = match negative {
-        true => [b'-'].into_iter().chain(digits.iter().map(turned)).collect(),
+        true => std::iter::once(b'-').chain(digits.iter().map(turned)).collect(),
         false => digits.to_vec(),
     };
     let text = Bytes::from(text);

@@ -65,7 +65,7 @@ pub(crate) fn start() -> io::Result<()> {
 pub(crate) fn write(stream: Stream, line: &[u8]) {
     let Some((sender, writer)) = WRITER.get() else { return drop(Unlocked(stream).write_all(line)) };
     let reserve = |queued| Some(queued + line.len() + LINE_OVERHEAD_BYTES).filter(|bytes| *bytes <= QUEUE_BYTES_MAX);
-    if QUEUED_BYTES.fetch_update(SeqCst, SeqCst, reserve).is_ok() {
+    if QUEUED_BYTES.try_update(SeqCst, SeqCst, reserve).is_ok() {
         drop(sender.send((stream, line.into())));
         writer.unpark();
     } else {

@@ -60,7 +60,7 @@ impl FaultyDisk {
 
     /// Whether the operation may take place.
     fn allows(&self) -> bool {
-        let left = self.left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1));
+        let left = self.left.try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1));
         left.is_ok() || self.has_failed.swap(true, Ordering::SeqCst) && self.fault == Fault::LostOnce
     }
 

@@ -27,7 +27,7 @@ impl Disk for FillingDisk {
     }
 
     fn write_at(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
-        if self.writes_left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok() {
+        if self.writes_left.try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok() {
             return file.write_all_at(bytes, offset);
         }
         file.write_all_at(&bytes[..bytes.len() / 2], offset)?;

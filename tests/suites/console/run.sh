@@ -13,7 +13,7 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 need_program
 need_tools "${CHROMIUM:-chromium}" node npm openssl curl flock
 
-of_npm=(playwright-core@1.64.1 eventsource4@npm:eventsource@4.1.1 eventsource5@npm:eventsource@5.1.9)
+of_npm=(playwright-core@1.66.1 eventsource4@npm:eventsource@4.1.1 eventsource5@npm:eventsource@5.1.9)
 packages=${CLIENTS_DIR:-${TMPDIR:-/tmp}/riak-clients}/console-$(echo "${of_npm[*]}" | cksum | cut -d' ' -f1)
 mkdir -p "$packages"
 (

@@ -29,7 +29,7 @@ pip=(venv/bin/pip -q --disable-pip-version-check)
 
 echo '{"private": true}' >package.json
 npm install --silent --no-audit --no-fund "./$(npm pack --silent "$work/source/clients/typescript")" \
-    tsx@4.23.18 typescript@5.9.3 @types/node@20.19.43 playwright-core@1.64.1
+    tsx@4.23.18 typescript@7.1.2 @types/node@26.6.13 playwright-core@1.66.1
 cp "$here"/*.mjs "$root/examples/typescript/shadow.mts" .
 
 selection=()

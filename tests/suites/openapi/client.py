@@ -3,7 +3,7 @@
 import json
 import pkgutil
 import sys
-from typing import Any, TypeVar
+from typing import Any
 
 from ombak_client import Client
 from ombak_client import models as m
@@ -32,7 +32,6 @@ from ombak_client.api.default import (
 )
 from ombak_client.types import Response
 
-T = TypeVar("T")
 BUCKET = "python"
 BINARY = m.Base64("/w==")
 client = Client(sys.argv[1], raise_on_unexpected_status=True)
@@ -42,7 +41,7 @@ def equal(found: object, expected: object) -> None:
     assert found == expected, f"{found!r} is not {expected!r}"
 
 
-def read(kind: type[T], response: Response[Any]) -> T:
+def read[T](kind: type[T], response: Response[Any]) -> T:
     """The answer, which must have this class and all that the server has sent."""
     assert response.parsed is not None, response
     equal(response.parsed.to_dict(), json.loads(response.content))

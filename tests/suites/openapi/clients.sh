@@ -10,8 +10,9 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 need_program
 need_tools python3 node npm curl flock
 
-of_pip=(openapi-python-client==0.29.1 httpx==0.28.1 attrs==26.1.0 mypy==2.5.0 ruff==0.17.8)
-of_npm=(openapi-typescript@7.13.0 openapi-fetch@0.17.0 typescript@5.9.3 @types/node@20.19.43)
+# The generators do not accept later versions of httpx and TypeScript.
+of_pip=(openapi-python-client==0.29.1 httpx==0.28.1 attrs==26.2.0 mypy==2.5.0 ruff==0.17.8)
+of_npm=(openapi-typescript@7.13.0 openapi-fetch@0.17.0 typescript@5.9.3 @types/node@26.6.13)
 tools=${CLIENTS_DIR:-${TMPDIR:-/tmp}/riak-clients}/generators-$(echo "${of_pip[*]} ${of_npm[*]}" | cksum | cut -d' ' -f1)
 mkdir -p "$tools"
 (

@@ -4,18 +4,16 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial, wraps
-from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, TypeVar, cast
+from typing import Any, ClassVar, Concatenate, cast
 
 from . import _wire as wire
-from ._drivers import D, Emit, Notify, Receive, Steps, Stream, iterator, operation
+from ._drivers import Async, Blocking, Emit, Notify, Receive, Steps, Stream, iterator, operation
 from ._errors import FeedGap, NotApplied, OmbakError, Unavailable
 from ._items import Item, decode_item
 from ._session import Outcome, Request, Session, no_response, problem
 from ._wire import Json, Place
 from ._writes import BATCH_ITEMS_MAX, Context, Require, Write, send_write
 
-P = ParamSpec("P")
-T = TypeVar("T", bound=Item[Any])
 _PAGE = {"limit": BATCH_ITEMS_MAX}
 _WITH_ITEMS = {**_PAGE, "values": True, "etags": True, "document": True}
 _READ = "?etags=true&document=true"
@@ -25,7 +23,7 @@ _WATCH_SILENCE_SECONDS = 20
 
 
 @dataclass(frozen=True)
-class Change(Generic[T]):
+class Change[T: Item[Any]]:
     """The current state of a key that has changed. `item` is None if the object was deleted or has expired."""
 
     key: str
@@ -45,7 +43,7 @@ def read_item(session: Session, place: Place, key: str, listed: Json | None = No
     return None
 
 
-def sending(prepare: Callable[Concatenate[Any, P], Write[Any]]) -> operation[P, None]:
+def sending[**P](prepare: Callable[Concatenate[Any, P], Write[Any]]) -> operation[P, None]:
     """The method that sends a prepared write at once."""
 
     @wraps(prepare)
@@ -55,7 +53,7 @@ def sending(prepare: Callable[Concatenate[Any, P], Write[Any]]) -> operation[P, 
     return operation(send)
 
 
-def sending_and_reading(prepare: Callable[Concatenate[Any, P], Write[T]]) -> operation[P, T | None]:
+def sending_and_reading[**P, T](prepare: Callable[Concatenate[Any, P], Write[T]]) -> operation[P, T | None]:
     """The same, but the method returns the object after the write."""
 
     @wraps(prepare)
@@ -70,7 +68,7 @@ def sending_and_reading(prepare: Callable[Concatenate[Any, P], Write[T]]) -> ope
     return operation(send)
 
 
-class Bucket(Generic[D, T]):
+class Bucket[D: (Blocking, Async), T: Item[Any]]:
     _TYPES: ClassVar[tuple[str, ...]]
 
     def __init__(self, driver: D, session: Session, place: Place) -> None:

@@ -2,12 +2,12 @@
 
 from collections.abc import Mapping, Sequence
 from datetime import datetime
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from . import _wire as wire
-from ._bucket import Bucket, T, sending, sending_and_reading
+from ._bucket import Bucket, sending, sending_and_reading
 from ._conditions import Condition
-from ._drivers import D, Steps, Stream, iterator
+from ._drivers import Async, Blocking, Steps, Stream, iterator
 from ._items import Item, Map, PlainObject, is_json
 from ._models import convert, lost_names, to_json
 from ._queries import Documents
@@ -17,7 +17,6 @@ from ._wire import Json, Place
 from ._writes import UNREAD, Context, Require, Write
 
 Term = str | int
-M = TypeVar("M")
 
 
 def _only_increments(change: Any) -> bool:
@@ -26,16 +25,16 @@ def _only_increments(change: Any) -> bool:
     return isinstance(change, Operation) and "increment" in change._operands
 
 
-def _prepare_update(bucket: Bucket[Any, T], key: str, changes: Any, context: Context, require: Require,
-                    idempotency_key: str | None) -> Write[T]:
+def _prepare_update[T: Item[Any]](bucket: Bucket[Any, T], key: str, changes: Any, context: Context, require: Require,
+                                  idempotency_key: str | None) -> Write[T]:
     if isinstance(changes, Item):
         raise TypeError("update() takes only the changed values: to store a map that you have read, use put()")
     change = '"update":' + encode(changes)
     return Write(bucket._place, "POST", key, change, context, require, idempotency_key, _only_increments(changes))
 
 
-def _prepare_put(bucket: Bucket[Any, T], key: str, value: Any, context: Context, overwrite: bool, require: Require,
-                 idempotency_key: str | None) -> Write[T]:
+def _prepare_put[T: Item[Any]](bucket: Bucket[Any, T], key: str, value: Any, context: Context, overwrite: bool,
+                               require: Require, idempotency_key: str | None) -> Write[T]:
     if isinstance(value, Item):
         if context is UNREAD and not overwrite and (value._place, value.key) == (bucket._place, key):
             context = value
@@ -49,7 +48,7 @@ def _prepare_put(bucket: Bucket[Any, T], key: str, value: Any, context: Context,
     return write
 
 
-class Maps(Documents[D, Map]):
+class Maps[D: (Blocking, Async)](Documents[D, Map]):
     """A bucket of maps."""
 
     def prepare_update(self, key: str, changes: Any, *, context: Context = None, require: Require = (),
@@ -75,7 +74,7 @@ class Maps(Documents[D, Map]):
     put = sending(prepare_put)
 
 
-class Models(Documents[D, Item[M]], Generic[D, M]):
+class Models[D: (Blocking, Async), M](Documents[D, Item[M]]):
     """A bucket of maps whose values are read as a dataclass, a TypedDict or a Pydantic model. See Maps."""
 
     def __init__(self, driver: D, session: Session, place: Place, model: type[M]) -> None:
@@ -106,7 +105,7 @@ class Models(Documents[D, Item[M]], Generic[D, M]):
     put = sending(prepare_put)
 
 
-class Counters(Bucket[D, Item[int]]):
+class Counters[D: (Blocking, Async)](Bucket[D, Item[int]]):
     """A bucket of counters."""
 
     _TYPES = ("counter",)
@@ -122,7 +121,7 @@ class Counters(Bucket[D, Item[int]]):
     update_and_get = sending_and_reading(prepare_update)
 
 
-class Sets(Bucket[D, Item[set[str]]]):
+class Sets[D: (Blocking, Async)](Bucket[D, Item[set[str]]]):
     """A bucket of sets, or of grow-only sets."""
 
     _TYPES = ("set", "gset")
@@ -141,7 +140,7 @@ class Sets(Bucket[D, Item[set[str]]]):
     update_and_get = sending_and_reading(prepare_update)
 
 
-class Objects(Bucket[D, PlainObject]):
+class Objects[D: (Blocking, Async)](Bucket[D, PlainObject]):
     """A bucket of plain objects."""
 
     _TYPES = ("object",)

@@ -4,12 +4,12 @@ import builtins
 import ssl
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Generic, overload
+from typing import TYPE_CHECKING, Any, overload
 
 from . import _wire as wire
 from ._bucket import read_item
-from ._bucket_kinds import Counters, M, Maps, Models, Objects, Sets
-from ._drivers import Async, Blocking, D, Steps, operation
+from ._bucket_kinds import Counters, Maps, Models, Objects, Sets
+from ._drivers import Async, Blocking, Steps, operation
 from ._errors import OmbakError
 from ._items import Item
 from ._session import Outcome, Request, Session
@@ -18,7 +18,7 @@ from ._wire import Place
 from ._writes import Write, send_batch, send_transaction
 
 if TYPE_CHECKING:
-    from typing_extensions import Self
+    from typing import Self
 
 
 @dataclass(frozen=True)
@@ -44,7 +44,7 @@ class SearchPage:
     unindexed: int
 
 
-class _Client(Generic[D]):
+class _Client[D: (Blocking, Async)]:
     _DRIVER: type[D]
 
     def __init__(self, urls: str | Sequence[str], *, user: str | None = None, password: str | None = None,
@@ -60,8 +60,9 @@ class _Client(Generic[D]):
     @overload
     def maps(self, bucket: str, *, type: str = "maps") -> Maps[D]: ...
     @overload
-    def maps(self, bucket: str, *, type: str = "maps", model: builtins.type[M]) -> Models[D, M]: ...
-    def maps(self, bucket: str, *, type: str = "maps", model: builtins.type[M] | None = None) -> Maps[D] | Models[D, M]:
+    def maps[M](self, bucket: str, *, type: str = "maps", model: builtins.type[M]) -> Models[D, M]: ...
+    def maps[M](self, bucket: str, *, type: str = "maps",
+                model: builtins.type[M] | None = None) -> Maps[D] | Models[D, M]:
         """With `model`, the `value` of each item is an instance of that class."""
         place = Place(type, bucket)
         return Models(self._driver, self._session, place, model) if model else Maps(self._driver, self._session, place)
@@ -134,7 +135,7 @@ class Ombak(_Client[Blocking]):
     def close(self) -> None:
         self._driver._close()
 
-    def __enter__(self) -> "Self":
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -149,7 +150,7 @@ class AsyncOmbak(_Client[Async]):
     async def close(self) -> None:
         self._driver._close()
 
-    async def __aenter__(self) -> "Self":
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:

@@ -20,7 +20,7 @@ class Condition:
         raise TypeError("`and`, `or` and `not` do not combine conditions: pass a list, which requires them all")
 
 
-def _comparison(name: str) -> Callable[["Field", Any], Condition]:
+def _comparison(name: str) -> Callable[[Field, Any], Condition]:
     return lambda field, operand: Condition(f'{{{field._json}"{name}":{encode(operand)}}}')
 
 

@@ -14,13 +14,10 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from functools import cached_property, wraps
 from types import MethodType
-from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, overload
+from typing import Any, Concatenate, Protocol, overload
 
 from ._http import Address, AsyncConnection, Connection, Response
 
-P = ParamSpec("P")
-R = TypeVar("R")
-C = TypeVar("C", Connection, AsyncConnection)
 _IDLE_CONNECTIONS_MAX = 100
 
 
@@ -62,18 +59,18 @@ class Notify:
 
 
 @dataclass
-class Emit(Generic[R]):
+class Emit[R]:
     """Passes a value to the consumer of an iterator."""
 
     value: R
 
 
 Effect = Send | Receive | Wait | Sleep | Notify
-Steps = Generator[Effect, Any, R]
-Stream = Generator[Effect | Emit[R], Any, None]
+type Steps[R] = Generator[Effect, Any, R]
+type Stream[R] = Generator[Effect | Emit[R], Any]
 
 
-class _Driver(Generic[C]):
+class _Driver[C: (Connection, AsyncConnection)]:
     """Holds the idle connections. A connection works only in the process or event loop that has opened it."""
 
     def __init__(self, verify: ssl.SSLContext | bool) -> None:
@@ -146,14 +143,14 @@ class Blocking(_Driver[Connection]):
             woken.wait(effect.timeout)
         return has_begun
 
-    def _run(self, steps: Steps[R]) -> R:
+    def _run[R](self, steps: Steps[R]) -> R:
         result = None
         with closing(steps):
             while not isinstance(effect := _resume(steps, result), Emit):
                 result = self._perform(effect, [])
         return effect.value  # type: ignore[no-any-return]
 
-    def _iterate(self, steps: Stream[R]) -> Generator[R, None, None]:
+    def _iterate[R](self, steps: Stream[R]) -> Generator[R]:
         stream: list[Connection] = []
         result = None
         try:
@@ -206,14 +203,14 @@ class Async(_Driver[AsyncConnection]):
             timer.cancel()
         return has_begun
 
-    async def _run(self, steps: Steps[R]) -> R:
+    async def _run[R](self, steps: Steps[R]) -> R:
         result = None
         with closing(steps):
             while not isinstance(effect := _resume(steps, result), Emit):
                 result = await self._perform(effect, [])
         return effect.value  # type: ignore[no-any-return]
 
-    async def _iterate(self, steps: Stream[R]) -> AsyncGenerator[R, None]:
+    async def _iterate[R](self, steps: Stream[R]) -> AsyncGenerator[R]:
         stream: list[AsyncConnection] = []
         result = None
         try:
@@ -239,7 +236,7 @@ def _resume(steps: Generator[Effect | Emit[Any], Any, Any], result: object) -> E
         return _Return(end.value)
 
 
-def _replace(stream: list[C], connection: C | None) -> None:
+def _replace[C: (Connection, AsyncConnection)](stream: list[C], connection: C | None) -> None:
     """`stream` holds the connection of an iterator, if it has one."""
     if stream:
         stream.pop().close()
@@ -247,13 +244,9 @@ def _replace(stream: list[C], connection: C | None) -> None:
         stream.append(connection)
 
 
-D = TypeVar("D", Blocking, Async)
-D_co = TypeVar("D_co", covariant=True)
-
-
-class Driven(Protocol[D_co]):
+class Driven[D](Protocol):
     @property
-    def _driver(self) -> D_co: ...
+    def _driver(self) -> D: ...
 
 
 def _method(function: Callable[..., Any], drive: str) -> Callable[..., Any]:
@@ -264,7 +257,7 @@ def _method(function: Callable[..., Any], drive: str) -> Callable[..., Any]:
     return method
 
 
-class operation(Generic[P, R]):
+class operation[**P, R]:
     """Turns a generator of effects into a method that returns its result, or a coroutine."""
 
     def __init__(self, function: Callable[Concatenate[Any, P], Steps[R]]) -> None:
@@ -278,15 +271,15 @@ class operation(Generic[P, R]):
         return self._method if owner is None else MethodType(self._method, owner)
 
 
-class iterator(Generic[P, R]):
+class iterator[**P, R]:
     """Turns a generator of effects into a method that returns a generator, or an asynchronous one."""
 
     def __init__(self, function: Callable[Concatenate[Any, P], Stream[R]]) -> None:
         self._method = _method(function, "_iterate")
 
     @overload
-    def __get__(self, owner: Driven[Blocking], _: type) -> Callable[P, Generator[R, None, None]]: ...
+    def __get__(self, owner: Driven[Blocking], _: type) -> Callable[P, Generator[R]]: ...
     @overload
-    def __get__(self, owner: Driven[Async], _: type) -> Callable[P, AsyncGenerator[R, None]]: ...
+    def __get__(self, owner: Driven[Async], _: type) -> Callable[P, AsyncGenerator[R]]: ...
     def __get__(self, owner: Any, _: type) -> Any:
         return self._method if owner is None else MethodType(self._method, owner)

@@ -142,7 +142,7 @@ class AsyncConnection(asyncio.Protocol):
         try:
             connecting = self._loop.create_connection(lambda: self, address.host, address.port, ssl=tls)
             await asyncio.wait_for(connecting, timeout)
-        except (OSError, asyncio.TimeoutError) as error:
+        except (TimeoutError, OSError) as error:
             raise NotSent(repr(error)) from error
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:

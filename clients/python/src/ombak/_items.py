@@ -1,20 +1,18 @@
 """The results of reads."""
 
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from . import _wire as wire
 from ._errors import SiblingsError
 from ._values import decode
 from ._wire import Json, Place
 
-T_co = TypeVar("T_co", covariant=True)
 
-
-class Item(Generic[T_co]):
+class Item[T]:
     """An object as it was read. Pass it as `context` to a write that removes or replaces what you read."""
 
-    def __init__(self, place: Place, key: str, raw: Json, value: T_co) -> None:
+    def __init__(self, place: Place, key: str, raw: Json, value: T) -> None:
         self._place = place
         self.key = key
         self.raw = raw
@@ -25,7 +23,7 @@ class Item(Generic[T_co]):
         self._value = value
 
     @property
-    def value(self) -> T_co:
+    def value(self) -> T:
         return self._value
 
     def __repr__(self) -> str:

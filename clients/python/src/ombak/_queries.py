@@ -2,13 +2,14 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import Any, Generic
+from typing import Any
 
 from . import _wire as wire
-from ._bucket import POLL_SECONDS, Bucket, T
+from ._bucket import POLL_SECONDS, Bucket
 from ._conditions import Condition
-from ._drivers import D, Emit, Steps, Stream, iterator, operation
+from ._drivers import Async, Blocking, Emit, Steps, Stream, iterator, operation
 from ._errors import NotApplied, Unavailable
+from ._items import Item
 from ._session import Request, problem
 from ._values import encode_name
 from ._wire import Json
@@ -18,7 +19,7 @@ Sort = str | Sequence[str]
 
 
 @dataclass(frozen=True)
-class Page(Generic[T]):
+class Page[T: Item[Any]]:
     """A result of a query. Pass `next` as `after` to get the following page, unless it is None."""
 
     items: list[T]
@@ -38,7 +39,7 @@ def _members(where: Require, sort: Sort, reverse: bool) -> str:
     return f'"where":[{checks}],"sort":[{fields}],"reverse":{wire.dump(reverse)}'
 
 
-class Documents(Bucket[D, T]):
+class Documents[D: (Blocking, Async), T: Item[Any]](Bucket[D, T]):
     """A bucket of maps."""
 
     _TYPES = ("map",)

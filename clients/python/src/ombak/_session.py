@@ -7,7 +7,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from time import monotonic, time
-from typing import TypeVar
 from urllib.parse import quote, urlsplit
 
 from . import _wire as wire
@@ -17,7 +16,6 @@ from ._http import Address, NotSent, Response
 from ._order import Order, Turn
 from ._wire import Json
 
-R = TypeVar("R")
 _URL = re.compile(r"https?://([\w.-]+|\[[\w:.]+\])(:\d{1,5})?(/[^?#\s]*)?")
 _URL_BYTES_MAX = 65_534
 _PAUSE_MIN = 0.05
@@ -127,7 +125,7 @@ class Session:
     def read(self, target: str, expects: str, wait: float = 0) -> Steps[Json]:
         return self.send(Request("GET", target, expects, wait=wait))
 
-    def in_order(self, turn: Turn, steps: Steps[R]) -> Steps[R]:
+    def in_order[R](self, turn: Turn, steps: Steps[R]) -> Steps[R]:
         """Runs a write after the earlier writes to its keys have ended."""
         has_earlier = self._order.enter(turn)
         try:

@@ -20,13 +20,13 @@ class Operation:
 
 
 class Items(Operation):
-    def add(self, *members: str) -> "Items":
+    def add(self, *members: str) -> Items:
         return Items(**self._operands | {"add": self._operands.get("add", ()) + members})
 
-    def append(self, *items: Any) -> "Items":
+    def append(self, *items: Any) -> Items:
         return Items(**self._operands | {"append": self._operands.get("append", ()) + items})
 
-    def remove(self, *items: Any) -> "Items":
+    def remove(self, *items: Any) -> Items:
         kept = {name: tuple(it for it in old if it not in items) for name, old in self._operands.items()}
         return Items(**kept | {"remove": kept.get("remove", ()) + items})
 

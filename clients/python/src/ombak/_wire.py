@@ -33,11 +33,9 @@ class ExactTime(datetime):
 
 
 def to_time(text: str) -> datetime:
-    # Python 3.10 accepts neither the Z nor nanoseconds.
-    rounded = text[:-1][:26]
-    if len(rounded) == len(text) - 1:
-        return datetime.fromisoformat(rounded + "+00:00")
-    time = ExactTime.fromisoformat(rounded + "+00:00")
+    if len(text) <= len("2000-01-01T00:00:00.000000Z"):
+        return datetime.fromisoformat(text)
+    time = ExactTime.fromisoformat(text)
     time.text = text
     return time
 

@@ -3,7 +3,7 @@
 import os
 import re
 from collections.abc import Sequence
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from . import _wire as wire
 from ._conditions import Condition, missing
@@ -14,7 +14,6 @@ from ._order import Turn
 from ._session import Outcome, Request, Session, no_response, problem
 from ._wire import Json, Place
 
-T_co = TypeVar("T_co", covariant=True)
 Context = Item[Any] | str | None
 """An earlier read. None stands for a read that found nothing."""
 Require = Condition | Sequence[Condition] | None
@@ -26,7 +25,7 @@ _OF_METHOD = {"POST": "&ignore_absent=true", "PUT": "&keep_concurrent=true", "DE
 _BATCH_QUERY = _QUERY + "".join(_OF_METHOD.values())
 
 
-class Write(Generic[T_co]):
+class Write[T]:
     """A write for `transaction` or `batch`. The `prepare_` methods of buckets make one."""
 
     def __init__(self, place: Place, method: str | None, key: str, change: str, context: Context, require: Require,

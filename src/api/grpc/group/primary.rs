@@ -66,7 +66,7 @@ impl Connection {
         request_bytes_max: usize,
     ) -> Result<Self, LinkError> {
         let (to, call) = (link.to(), link.call());
-        let logins = Some(logins).filter(|_| !to.tls);
+        let logins = (!to.tls).then_some(logins);
         refuse_plain_text(logins.as_ref())?;
         let failed = |error: tonic::transport::Error| LinkError::Other(in_one_line(&error));
         let url = format!("{}://{}", if to.tls { "https" } else { "http" }, to.address);

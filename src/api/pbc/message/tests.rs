@@ -23,7 +23,7 @@ fn encoded_reply(reply: &Reply) -> Vec<u8> {
 /// Bytes written as hex digits, blanks allowed.
 fn hex(text: &str) -> Vec<u8> {
     let digits: Vec<u32> = text.chars().filter_map(|char| char.to_digit(16)).collect();
-    digits.chunks_exact(2).map(|pair| (pair[0] * 16 + pair[1]) as u8).collect()
+    digits.as_chunks().0.iter().map(|[high, low]| (high * 16 + low) as u8).collect()
 }
 
 /// At least one example of every request, each with at least one field if it has fields.

@@ -59,7 +59,7 @@ pub(crate) struct ValueEncoder {
     size_bytes_max: usize,
     encoded: Vec<u8>,
     /// For each open entry, the position of its content. The byte before it is kept for the length.
-    entries: SmallVec<[usize; 4]>,
+    entries: SmallVec<usize, 4>,
 }
 
 impl ValueEncoder {

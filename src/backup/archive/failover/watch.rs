@@ -170,7 +170,7 @@ pub(super) async fn former_archive(server: &Server<impl Local>, former: Option<&
     let storage = server.followed.clone().filter(|_| !server.has_one_archive());
     let (Some(storage), Some(&Following { standby, source: Some(source), .. })) = (storage, former) else {
         server.update_status(|status| status.has_checked |= server.written.is_none());
-        return pending().await;
+        pending::<!>().await
     };
     let (mut watch, mut has_failed) = (Watch::new(server, &History::new(storage, standby)), false);
     loop {

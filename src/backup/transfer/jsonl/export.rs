@@ -125,7 +125,8 @@ impl<S: LineSink> Output<'_, S> {
         let is_full = batch.len() >= BATCH_BYTES;
         let waiting = is_full.then(|| decode_aside(batch.len(), || self.spill.hold(mem::take(batch))));
         // Without room on the disk, the batch keeps its memory.
-        let _kept = Some(memory.hand_over()).filter(|_| self.spill.end_round());
+        let handed_over = memory.hand_over();
+        let _kept = self.spill.end_round().then_some(handed_over);
         let Some(waiting) = waiting else { return Ok(()) };
         for piece in waiting.pieces() {
             self.pacer.rest_before(self.slack, self.sink.write_lines(&piece?)).await?;

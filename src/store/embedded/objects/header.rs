@@ -282,7 +282,7 @@ impl Header {
     /// The time of the [last write](crate::domain::expiry::Lifetime::written), by the value of the header's row
     /// without its version. `None` if the header alone does not tell it.
     pub(crate) fn last_write_in(mut value: &[u8]) -> Option<Duration> {
-        let mut presence = SmallVec::<[Dot; 4]>::new();
+        let mut presence = SmallVec::<Dot, 4>::new();
         let beginning = Beginning::take(&mut value, |(actor, time)| {
             time.into_iter().for_each(|time| presence.push(Dot { actor, time }))
         })?;

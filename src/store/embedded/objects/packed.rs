@@ -15,12 +15,12 @@ use crate::store::{CellPages, StoreFuture};
 use crate::support::receipt::StoreError;
 
 /// Most objects have one writer.
-pub(crate) type ActorList = SmallVec<[(ActorId, Option<Time>); 1]>;
+pub(crate) type ActorList = SmallVec<(ActorId, Option<Time>), 1>;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Packed {
     /// The slot of each sibling, and the value that its row would have.
-    pub(crate) siblings: SmallVec<[(u32, Bytes); 1]>,
+    pub(crate) siblings: SmallVec<(u32, Bytes), 1>,
     pub(crate) tree: CellTree,
 }
 

@@ -137,7 +137,7 @@ fn compare(a: [&[u8]; 2], b: [&[u8]; 2]) -> Ordering {
 
 fn common_bytes(a: &[u8], b: &[u8]) -> usize {
     const CHUNK_BYTES: usize = 256;
-    let chunks = a.chunks_exact(CHUNK_BYTES).zip(b.chunks_exact(CHUNK_BYTES));
+    let chunks = a.as_chunks::<CHUNK_BYTES>().0.iter().zip(b.as_chunks::<CHUNK_BYTES>().0);
     let equal = CHUNK_BYTES * chunks.take_while(|(a, b)| a == b).count();
     let common = equal + a[equal..].iter().zip(&b[equal..]).take_while(|(a, b)| a == b).count();
     if common < SHARED_BYTES_MIN { 0 } else { common }

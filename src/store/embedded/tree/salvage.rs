@@ -195,6 +195,6 @@ fn compression_of(path: &Path) -> lsm_tree::Result<CompressionType> {
     file.read_exact(&mut block)?;
     let whole_bytes = header.uncompressed_length as usize;
     let is_compressed = block.len() != whole_bytes
-        || lz4_flex::decompress_into(&block, &mut vec![0; whole_bytes]).is_ok_and(|bytes| bytes == whole_bytes);
+        || lz4_flex::block::decompress_into(&block, &mut vec![0; whole_bytes]).is_ok_and(|bytes| bytes == whole_bytes);
     Ok(if is_compressed { CompressionType::Lz4 } else { CompressionType::None })
 }

@@ -34,7 +34,7 @@ const DAMAGED: StoreError = StoreError::Damaged { what: "packed cells" };
 const CELL_BYTES: usize = 24;
 
 /// The cells of an edit, in any order. They must not include siblings.
-pub(crate) type EditedCells<'a> = SmallVec<[&'a Cell; 16]>;
+pub(crate) type EditedCells<'a> = SmallVec<&'a Cell, 16>;
 
 /// The size of a tree.
 #[derive(Clone, Copy)]
@@ -287,7 +287,7 @@ impl PartialEq for CellTree {
 /// Sorts cells, and removes duplicates. An update has the cells of each field together and in order, so it usually
 /// suffices to sort those groups.
 fn sort_cells(cells: &mut EditedCells<'_>, edit: Edit) {
-    let mut groups = SmallVec::<[&[&Cell]; 8]>::new();
+    let mut groups = SmallVec::<&[&Cell], 8>::new();
     for group in cells.chunk_by(|a, b| a.key.path.is_clone_of(&b.key.path) && a.key.element < b.key.element) {
         groups.push(group);
     }

@@ -116,7 +116,7 @@ fn pages_of_names_have_each_name_with_the_prefix_once() {
     let mut client = Client::of(&server);
     let short = [&b"a"[..], b"a\0", b"a\0b", b"ab", b"a\xff", b"a\xff\xff\xff\xff", b"b", b"ba", b"\xff", b"\xff\xff"];
     let mut names = Vec::from(short.map(Vec::from));
-    names.extend([b'1', b'2'].map(|end| [&[b'c'; 600][..], &[end; 100]].concat()));
+    names.extend(b"12".map(|end| [&[b'c'; 600][..], &[end; 100]].concat()));
     names.sort();
     for name in names.iter().map(|name| encoded(name)) {
         client.write("POST", &key("counters", &name), json!(1));

@@ -10,7 +10,7 @@ const AUTO: MapOpOptions = MapOpOptions { layout: MapOpLayoutOption::Auto, remem
 /// Bytes written as hex digits, blanks allowed.
 fn hex(text: &str) -> Bytes {
     let digits: Vec<u32> = text.chars().filter_map(|char| char.to_digit(16)).collect();
-    digits.chunks_exact(2).map(|pair| (pair[0] * 16 + pair[1]) as u8).collect()
+    digits.as_chunks().0.iter().map(|[high, low]| (high * 16 + low) as u8).collect()
 }
 
 fn map_op(text: &str) -> MapOp {
