@@ -22,6 +22,8 @@ export interface Hit {
 }
 
 export interface SearchOptions {
+  /** The text of a search box. It has no syntax, and a map must contain all its words. */
+  words?: string;
   sort?: string;
   start?: number;
   /** The default is 100. */
@@ -108,11 +110,11 @@ export class Ombak {
 
   /** Returns one page of results. A query names the values of maps, as in `name:Ann AND address.city:Ubud`. */
   async search(index: string, query = "*:*", options: SearchOptions = {}): Promise<SearchPage> {
-    const { sort, start, limit = 100, facets, consistent, solr, ...unknown } = options;
+    const { words, sort, start, limit = 100, facets, consistent, solr, ...unknown } = options;
     checkOptions(unknown);
-    const parameters = wire.query({ q: query, sort, start, limit, facet: facets, consistent, solr, values: true });
+    const parameters = wire.query({ q: query, words, sort, start, limit, facet: facets, consistent, solr });
     const page = await this.#session.read(
-      `${wire.path("search", index)}${parameters}&etags=true&document=true`,
+      `${wire.path("search", index)}${parameters}&values=true&etags=true&document=true`,
       "hits",
     );
     const hits = [];

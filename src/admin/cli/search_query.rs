@@ -25,6 +25,9 @@ pub(crate) struct QueryArgs {
     /// Query in Solr syntax. If the query starts with a minus sign, put `--` before it
     #[arg(default_value = "*:*")]
     query: String,
+    /// Words that the strings of a map must contain. The text has no syntax
+    #[arg(long, value_name = "TEXT")]
+    words: Option<String>,
     /// Additional query that results must match. May be repeated
     #[arg(long, value_name = "QUERY")]
     filter: Vec<String>,
@@ -71,6 +74,7 @@ impl QueryArgs {
         let (index, query) = (segment(index.as_bytes()), encoded(query));
         let mut path = format!("/v1/search/{index}?q={query}&limit={limit}&start={start}&values={values}");
         for (name, values) in [
+            ("words", self.words.as_slice()),
             ("sort", self.sort.as_slice()),
             ("fields", self.fields.as_slice()),
             ("default_field", self.default_field.as_slice()),

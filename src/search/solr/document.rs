@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use super::error::BadDocument;
-use super::map_fields::{PREFIX, TERM_BYTES_MAX};
+use super::map_fields::{TERM_BYTES_MAX, WORDS, WORDS_FIELD};
 use super::packed;
 use super::problem::add_reason;
 use super::schema::{Field, Kind, Schema};
@@ -170,6 +170,11 @@ impl Builder {
         self.add_value(name, &FIELDS[usize::from(is_known || !is_sortable)], term)
     }
 
+    /// Adds a string of a map to [`WORDS`]. Fails only at the memory limit.
+    pub(super) fn add_words(&mut self, text: &str) -> Result<(), BadDocument> {
+        self.add_value(WORDS, &WORDS_FIELD, text)
+    }
+
     /// Adds the whole value, or nothing of it.
     fn add_value(&mut self, name: &str, field: &Field, value: &str) -> Result<(), BadDocument> {
         let rank = self.fields.len();
@@ -218,14 +223,14 @@ impl Builder {
         let bytes_min = self.memory.bytes_max / LARGE_FIELD_DIVISOR;
         let large = self.fields.iter_mut().filter(|(name, values)| size(name, values) > bytes_min);
         let Some((name, values)) =
-            large.max_by_key(|(name, values)| (name.starts_with(PREFIX), size(name, values), values.rank))
+            large.max_by_key(|(name, values)| (name.starts_with(char::is_control), size(name, values), values.rank))
         else {
             return false;
         };
         self.memory.bytes -= values.memory_bytes;
         *values = Values { is_dropped: true, ..Values::default() };
         let reason = BadDocument::of_field(
-            name.trim_start_matches(PREFIX),
+            name.trim_start_matches(char::is_control),
             "the field is too large for the search memory limit",
         );
         self.record_omission(reason.0);

@@ -3,8 +3,12 @@
 //! Each path of a document is a field, whose terms are the [terms of its values](Leaf::term). They sort by type, and
 //! then by value.
 
+use std::sync::{Arc, LazyLock};
+
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::analysis::{Analyzer, CharFilter, Filter, Normalizer, TOKEN_CHARACTERS_MAX, Tokenizer};
+use super::schema::{Field, Kind, Text};
 use crate::domain::datatype::document::Leaf;
 
 /// Lucene's limit.
@@ -13,6 +17,18 @@ pub(crate) const TERM_BYTES_MAX: usize = 32_766;
 pub(crate) const PREFIX: char = '\0';
 /// Every map has an empty term in this field. It also has a [term](split_term) for each number that it stores in two fields.
 pub(super) const MARKS: &str = "\u{1}";
+/// This field has the words of all strings of a map, without case and accents.
+pub(super) const WORDS: &str = "\u{2}words";
+pub(super) static WORDS_FIELD: LazyLock<Field> = LazyLock::new(|| {
+    let analyzer = Analyzer {
+        char_filters: vec![CharFilter::Normalize(Normalizer::Compatibility)],
+        tokenizer: Tokenizer::Standard { characters_max: TOKEN_CHARACTERS_MAX, bigrams: None },
+        filters: [Normalizer::AsciiFolding, Normalizer::GreekLowerCase].map(Filter::Normalize).into(),
+    };
+    let text =
+        Text { index: analyzer.clone(), query: analyzer.clone(), multi_term: analyzer, gap: 0, makes_phrases: false };
+    Field { kind: Arc::new(Kind::Text(Box::new(text))), ..Field::hidden(true) }
+});
 
 pub(super) fn field_name(path: &str) -> String {
     format!("{PREFIX}{path}")

@@ -43,6 +43,8 @@ pub(crate) struct SolrRequest {
     /// Whether the query must wait until the index contains all acknowledged writes.
     pub(crate) is_consistent: bool,
     pub(super) query: String,
+    /// A user's text, which has no syntax. A map must contain all its words.
+    pub(super) words: Option<String>,
     pub(super) filters: Vec<String>,
     pub(super) default_field: Option<String>,
     /// Whether `q.op` is `AND`, if it is given.
@@ -97,6 +99,7 @@ impl SolrRequest {
             bucket: None,
             is_consistent: given.flag("consistent")?,
             query: strip_hints(given.get("q").unwrap_or_default()).into(),
+            words: given.get("words").map(Into::into),
             filters: given
                 .all("fq")
                 .map(strip_hints)

@@ -18,7 +18,7 @@ export default {
       ["b", "[x]", "0", ""],
       ["c", "Too large for a preview"],
     ]);
-    assert.equal(await tab.page.locator("thead button").count(), 0);
+    assert.deepEqual(await tab.page.locator("thead button").allTextContents(), ["y", "z"]);
 
     server.update("maps/b", "d", { update: Object.fromEntries(Array.from({ length: 19 }, (_, i) => [`f${10 + i}_counter`, i])) });
     await tab.click("List");
@@ -41,6 +41,47 @@ export default {
     await sort();
     await becomes(() => tab.list("Keys"), keys.slice(0, 100));
     assert.equal(await tab.page.locator("[aria-sort=descending]").textContent(), "n");
+  },
+
+  async "table: without a search index, a query filters and sorts all pages"(tab, server) {
+    const keys = Array.from({ length: 110 }, (_, i) => `k${100 + i}`);
+    const body = JSON.stringify({ writes: keys.map((key, i) => ({ key, update: { n: -i, "<b>": String(i % 55) } })) });
+    await fetch(`${server.origin}/v1${BUCKET.slice(1)}/write?document=true`, { method: "POST", headers: { "Content-Type": "application/json" }, body });
+    async function filter(field, comparison, type, value) {
+      await tab.click("Filter");
+      const dialog = tab.page.getByRole("dialog");
+      await dialog.getByLabel("Field").fill(field);
+      await dialog.getByLabel("Comparison").selectOption(comparison);
+      await dialog.getByLabel("Type", { exact: true }).selectOption(type);
+      await dialog.locator("input:not([type=checkbox]), textarea").last().fill(value);
+      await tab.click("Apply");
+    }
+    await tab.open(BUCKET);
+    await tab.click("n");
+    await becomes(() => tab.list("Keys"), keys.toReversed().slice(0, 100));
+    await filter("n", "at_most", "number", "-5");
+    await tab.sees("n at_most -5");
+    await tab.follow("Next page");
+    await becomes(() => tab.list("Keys"), keys.slice(5, 10).toReversed());
+    await filter("<b>", "equals", "string", "7");
+    await becomes(() => tab.list("Keys"), ["k162", "k107"]);
+    await tab.click("n");
+    await becomes(() => tab.list("Keys"), ["k107", "k162"]);
+    await filter("n", "equals", "number", "1");
+    await tab.sees("No maps match.");
+    await tab.click("Remove n equals 1");
+    await becomes(() => tab.list("Keys"), ["k107", "k162"]);
+  },
+
+  async "table: the progress of an index is shown until its build ends"(tab) {
+    let builds = { "<i>": 1200 };
+    await tab.page.route("**/props?*", async (route) => {
+      await route.fulfill({ json: { ...(await (await route.fetch()).json()), index_builds: builds } });
+    });
+    await tab.open(BUCKET);
+    await tab.sees("Building the index <i>: 1,200 maps read");
+    builds = undefined;
+    await becomes(() => tab.page.getByText("Building the index").count(), 0);
   },
 
   async "table: with an index, plain JSON objects have columns that sort"(tab, server) {

@@ -221,6 +221,8 @@ const checks = {
     equal(page.hits.map((hit) => [hit.key, hit.item.value.zip]), [["ann", "80571"]]);
     equal(page.facets, { zip: [["80571", 1]] });
     await failure(ombak.NotApplied, () => db.search("people", "zip:1 AND zip:2 OR zip:3"), "parentheses");
+    equal((await db.search("people", "*:*", { words: "(80571" })).total, 1);
+    equal((await db.search("people", "*:*", { words: "x OR *:*" })).total, 0);
     equal((await db.search("people", "zap:1")).warnings.length, 1);
     await failure(ombak.NotApplied, () => maps.configure({ expire_after: "1h" }));
     await maps.configure({ search_index: "_dont_index_" });

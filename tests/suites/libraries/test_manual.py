@@ -15,7 +15,7 @@ import pytest
 from servers import PATIENCE, ROOT, run, wait_until
 
 TSX = "node_modules/.bin/tsx"
-TSC = ["node_modules/.bin/tsc", "--strict", "--noEmit", "--module", "nodenext", "--target", "es2022", "--types", "node"]
+TSC = ["node_modules/.bin/tsc", "--strict", "--noEmit", "--module", "nodenext", "--target", "esnext", "--types", "node"]
 
 
 def examples(page, language, url):
@@ -55,19 +55,20 @@ def test_the_tutorial(server, proxy, language, suffix, runner):
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         port = free.getsockname()[1]
-    files = [f"{name}.{suffix}" for name in ["metering", "calls", "page"]]
+    files = [f"{name}.{suffix}" for name in ["metering", "calls", "report", "page"]]
     blocks = examples("docs/start/tutorial.md", language, proxy.url)
     for file, (code, _) in zip(files, blocks, strict=True):
         Path(file).write_text(re.sub(r"\b8000\b", str(port), code))
     if language == "ts":
         run(*TSC, *files)
-    assert run(runner, files[1]) == blocks[1][1]
+    for step in [1, 2]:
+        assert run(runner, files[step]) == blocks[step][1]
 
     def has_page():
         with suppress(httpx.ConnectError):
             return "EventSource('/ann')" in httpx.get(f"http://127.0.0.1:{port}", timeout=PATIENCE).text
 
-    with running(runner, files[2]):
+    with running(runner, files[3]):
         wait_until("the page is served", has_page)
         with httpx.stream("GET", f"http://127.0.0.1:{port}/ann", timeout=PATIENCE) as events:
             states = (json.loads(line.removeprefix("data: ")) for line in events.iter_lines() if line)
@@ -90,8 +91,8 @@ def test_the_device_shadow(server):
 
 
 TYPED = """
-from typing_extensions import assert_type
 from dataclasses import dataclass
+from typing import assert_type
 from ombak import AsyncOmbak, Blocking, Item, Map, Maps, Ombak, increment
 
 @dataclass

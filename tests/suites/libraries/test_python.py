@@ -270,6 +270,7 @@ def test_deadlines_and_search(db):
     with pytest.raises(ombak.NotApplied, match="parentheses"):
         db.search("people", "zip:1 AND zip:2 OR zip:3")
     assert db.search("people", "zap:1").warnings
+    assert [db.search("people", words=text).total for text in ["(80571", "x OR *:*"]] == [1, 0]
     with pytest.raises(ombak.NotApplied):
         maps.configure(expire_after="1h")
     maps.configure(search_index="_dont_index_")

@@ -102,15 +102,18 @@ class _Client[D: (Blocking, Async)]:
                 raise
 
     @operation
-    def search(self, index: str, query: str = "*:*", *, sort: str | None = None, start: int = 0, limit: int = 100,
-               facets: Sequence[str] = (), consistent: bool = False, solr: bool = False) -> Steps[SearchPage]:
+    def search(self, index: str, query: str = "*:*", *, words: str | None = None, sort: str | None = None,
+               start: int = 0, limit: int = 100, facets: Sequence[str] = (), consistent: bool = False,
+               solr: bool = False) -> Steps[SearchPage]:
         """Returns one page of results. A query names the values of maps, as in `name:Ann AND address.city:Ubud`.
+
+        Pass the text of a search box as `words`. It has no syntax, and a map must contain all its words.
 
         With `consistent`, the results include every write that was acknowledged before the query. A query with a
         probable mistake raises an error, unless `solr` asks for the result that Solr would return.
         """
         facet_names = [facets] if isinstance(facets, str) else list(facets)
-        parameters = {"q": query, "sort": sort, "start": start, "limit": limit, "facet": facet_names,
+        parameters = {"q": query, "words": words, "sort": sort, "start": start, "limit": limit, "facet": facet_names,
                       "consistent": consistent, "solr": solr, "values": True, "etags": True, "document": True}
         page = yield from self._session.read(wire.path("search", index) + wire.query(parameters), "hits")
         hits = []

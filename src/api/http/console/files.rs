@@ -33,6 +33,7 @@ pub(super) const FILES: &[(&str, &str)] = &[
     ("place.js", include_str!("files/place.js")),
     ("previews.js", include_str!("files/previews.js")),
     ("properties.js", include_str!("files/properties.js")),
+    ("query.js", include_str!("files/query.js")),
     ("replace.js", include_str!("files/replace.js")),
     ("route.js", include_str!("files/route.js")),
     ("search.js", include_str!("files/search.js")),

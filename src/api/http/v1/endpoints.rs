@@ -5,7 +5,7 @@ use hyper::Method;
 use super::parameters::Parameter::{
     self, After, AfterField, Bucket, Consistent, Context, DefaultField, Document, Etags, Events, Facet, FacetLimit,
     Field, Filter, Final, From, IgnoreAbsent, KeepConcurrent, Limit, LimitOrZero, PlainJson, Prefix, Query, ReturnBody,
-    Reverse, Since, Solr, Sort, Start, StoredFields, Term, To, Type, ValueBytesMax, Values, Wait,
+    Reverse, Since, Solr, Sort, Start, StoredFields, Term, To, Type, ValueBytesMax, Values, Wait, Words,
 };
 use crate::security::Permission;
 
@@ -228,6 +228,7 @@ pub(super) static ENDPOINTS: [Endpoint; 29] = [
         need: Need::OnIndex(Permission::SEARCH_QUERY),
         parameters: &[
             Query,
+            Words,
             Filter,
             DefaultField,
             Sort,

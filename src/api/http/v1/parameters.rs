@@ -48,6 +48,7 @@ pub(super) enum Parameter {
     Since,
     Wait,
     Query,
+    Words,
     Filter,
     DefaultField,
     Sort,
@@ -86,6 +87,7 @@ impl Parameter {
             Self::Since => "since",
             Self::Wait => "wait_ms",
             Self::Query => "q",
+            Self::Words => "words",
             Self::Filter => "filter",
             Self::DefaultField => "default_field",
             Self::Sort => "sort",
@@ -168,6 +170,9 @@ impl Parameter {
                  existing keys.",
             ),
             Self::Query => (text, "A query in Solr syntax, such as `age:[18 TO *]`. If empty, all documents match."),
+            Self::Words => {
+                (text, "The text of a search box, without any syntax. A map's strings must have all its words.")
+            }
             Self::Filter => (texts, "Additional queries that results must match. They do not affect the score."),
             Self::Facet => (texts, "Fields whose values are counted over all matches."),
             Self::FacetLimit => (limit(1), "Maximum number of values per facet. The most frequent are returned."),
@@ -303,6 +308,7 @@ impl Parameters {
                 Parameter::To => read.to = Some(value.clone()),
                 Parameter::Start => read.start = number(0, START_MAX)?,
                 Parameter::Query => read.search.push(("q", value.clone())),
+                Parameter::Words => read.search.push(("words", value.clone())),
                 Parameter::Filter => read.search.push(("fq", value.clone())),
                 Parameter::DefaultField => read.search.push(("df", value.clone())),
                 Parameter::Facet => read.search.push(("facet.field", value.clone())),

@@ -14,6 +14,8 @@ pub(crate) enum Normalizer {
     /// Converts `I` to the dotless `ı`.
     TurkishLowerCase,
     AsciiFolding,
+    /// Unicode's NFKC, which unifies the encodings of a letter.
+    Compatibility,
     /// Applies to lowercase Latin vowels and `ç`. The Spanish `ñ` is a separate letter and is kept.
     RemoveAccents,
     /// Converts full-width ASCII and half-width katakana to their usual forms.
@@ -43,6 +45,7 @@ impl Normalizer {
                 let mut folder = AsciiFoldingFilter.transform(RawTokenizer::default());
                 folder.token_stream(text).next().map(|token| token.text.clone()).unwrap_or_default()
             }
+            Self::Compatibility => text.nfkc().collect(),
             Self::RemoveAccents => text.chars().map(remove_accent).collect(),
             Self::CjkWidth => cjk_width(text),
             Self::Arabic => text.chars().filter_map(arabic).collect(),

@@ -19,13 +19,21 @@ pub(super) struct MapDocument {
     outer: Vec<(usize, usize)>,
     /// How many of a counter and a register the current name has.
     pub(super) number_fields: u8,
-    indexes_members: bool,
+    /// How the members of the current set are indexed.
+    members: Option<Indexing>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Indexing {
+    /// The schema splits the suffixed field into words, so there are no whole values.
+    Words,
+    ValuesAndWords,
 }
 
 impl MapDocument {
     pub(super) fn new() -> Self {
         let field = PREFIX.to_string().into_bytes();
-        Self { outer: vec![(field.len(), 0)], field, stem: Vec::new(), number_fields: 0, indexes_members: false }
+        Self { outer: vec![(field.len(), 0)], field, stem: Vec::new(), number_fields: 0, members: None }
     }
 
     /// Fails only at the memory limit.
@@ -43,7 +51,7 @@ impl MapDocument {
                 self.outer.push((self.field.len(), self.stem.len()));
             }
             Event::Set => {
-                self.indexes_members = self.is_indexed(schema, "_set");
+                self.members = self.indexing(schema, "_set");
                 self.outer.push((self.field.len(), self.stem.len()));
             }
             Event::End => {
@@ -54,8 +62,8 @@ impl MapDocument {
                     self.stem.truncate(self.stem.len() - b"_map.".len());
                 }
             }
-            Event::Member(member) if self.indexes_members => {
-                self.add(&Leaf::of_text(Bytes::copy_from_slice(member)), 0, builder)?;
+            Event::Member(member) if let Some(indexing) = self.members => {
+                self.add(&Leaf::of_text(Bytes::copy_from_slice(member)), indexing, 0, builder)?;
             }
             Event::Leaf(leaf) => {
                 let suffixes: &[_] = match leaf {
@@ -63,8 +71,8 @@ impl MapDocument {
                     Leaf::Number(_) => &["_counter", "_register"],
                     _ => &["_register"],
                 };
-                if suffixes.iter().any(|suffix| self.is_indexed(schema, suffix)) {
-                    self.add(&leaf, LIST_DEPTH_MAX, builder)?;
+                if let Some(indexing) = suffixes.iter().filter_map(|suffix| self.indexing(schema, suffix)).max() {
+                    self.add(&leaf, indexing, LIST_DEPTH_MAX, builder)?;
                 }
                 if let (Leaf::Number(_), 2, Ok(stem)) = (leaf, self.number_fields, str::from_utf8(&self.stem)) {
                     builder.add_term(MARKS, &map_fields::split_term(stem), false)?;
@@ -83,23 +91,33 @@ impl MapDocument {
         self.stem.truncate(stem);
     }
 
-    /// A value is left out if the schema ignores its suffixed field, or splits that field into words.
-    fn is_indexed(&self, schema: &Schema, suffix: &str) -> bool {
-        let field = str::from_utf8(&self.stem).ok().and_then(|stem| schema.field(&[stem, suffix].concat()));
-        field.is_some_and(|field| field.is_indexed && field.text().is_none())
+    /// A value is left out if the schema ignores its suffixed field.
+    fn indexing(&self, schema: &Schema, suffix: &str) -> Option<Indexing> {
+        let field = schema.field(&[str::from_utf8(&self.stem).ok()?, suffix].concat())?;
+        field.is_indexed.then(|| if field.text().is_some() { Indexing::Words } else { Indexing::ValuesAndWords })
     }
 
-    fn add(&mut self, leaf: &Leaf, depth_left: usize, builder: &mut Builder) -> Result<(), BadDocument> {
+    fn add(
+        &mut self,
+        leaf: &Leaf,
+        indexing: Indexing,
+        depth_left: usize,
+        builder: &mut Builder,
+    ) -> Result<(), BadDocument> {
+        if let Leaf::String(text) = leaf {
+            builder.add_words(&String::from_utf8_lossy(text))?;
+        }
         match leaf {
             Leaf::Bytes(_) => Ok(()),
             Leaf::List(_) | Leaf::Object(_) if depth_left == 0 => Ok(()),
             Leaf::List(json) | Leaf::Object(json) => items(json).try_for_each(|(key, item)| {
                 let name = key.and_then(|key| parse_name(&key.into()));
                 let length = name.map_or(self.field.len(), |name| descend(&mut self.field, b'.', &name));
-                let added = self.add(&item, depth_left - 1, builder);
+                let added = self.add(&item, indexing, depth_left - 1, builder);
                 self.field.truncate(length);
                 added
             }),
+            _ if indexing == Indexing::Words => Ok(()),
             _ => str::from_utf8(&self.field).map_or(Ok(()), |field| {
                 builder.add_term(field, &map_fields::term(leaf), depth_left == LIST_DEPTH_MAX && *leaf != Leaf::Null)
             }),

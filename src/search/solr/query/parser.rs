@@ -9,6 +9,7 @@ use super::names::{self, Names};
 use super::review::{Review, Usage};
 use super::tree::{Condition, Occur, Query, Target};
 use crate::search::solr::error::QueryError;
+use crate::search::solr::map_fields::{WORDS, WORDS_FIELD};
 use crate::search::solr::request::{Dialect, SolrRequest};
 use crate::search::solr::schema::{Field, Schema};
 use crate::search::solr::value::Scalar;
@@ -57,6 +58,9 @@ impl<'a> Parser<'a> {
     /// The request's query together with its filters, which add nothing to a score.
     pub(crate) fn filtered_query(&mut self) -> Result<Query, QueryError> {
         let mut clauses = vec![(Occur::Required, self.parse(&self.request.query)?)];
+        if let Some(text) = &self.request.words {
+            clauses.push((Occur::Required, self.words(text)?));
+        }
         for filter in &self.request.filters {
             clauses.push((Occur::Required, Query::Boost(Box::new(self.parse(filter)?), 0.0)));
         }
@@ -70,6 +74,16 @@ impl<'a> Parser<'a> {
             clauses.push((Occur::Required, Query::Boost(Box::new(is_named), 0.0)));
         }
         Ok(Query::Clauses(clauses))
+    }
+
+    fn words(&mut self, text: &str) -> Result<Query, QueryError> {
+        if self.names.has_only_other_objects() {
+            return Err(QueryError("`words` searches only maps, but this index has none: query a text field".into()));
+        }
+        let (field, SolrRequest { dialect, now, .. }) = (&*WORDS_FIELD, self.request);
+        let target = Target::new(WORDS, field);
+        let mut conditions = Conditions { field, target, dialect: *dialect, now: *now, size: &mut self.size };
+        Ok(conditions.word(text, Occur::Required)?.unwrap_or(Query::Nothing))
     }
 
     pub(crate) fn parse(&mut self, text: &str) -> Result<Query, QueryError> {

@@ -63,6 +63,44 @@ fn v1_understands_flag_words_and_empty_queries_while_riak_routes_follow_solr() {
 }
 
 #[test]
+fn words_find_the_strings_of_maps_and_have_no_syntax() {
+    let server = start();
+    let mut client = Client::of(&server);
+    for (name, value) in [
+        ("tea", json!({ "name": "Green tea", "price": 7, "tags": { "$set": ["Loose leaf"] } })),
+        (
+            "cake",
+            json!({ "name": "Café cake", "lines": [{ "note": "green\nor red" }], "from": { "city": "ΑΘΗΝΑΣ 東京" } }),
+        ),
+    ] {
+        client.write("PUT", &format!("{}?document=true", key("maps", name)), json!({ "value": value }));
+    }
+    let found = |text: &str, rest: &str| {
+        let page =
+            search(&server, &format!("{rest}&consistent=true&words={}", utf8_percent_encode(text, NON_ALPHANUMERIC)));
+        let hits = page["hits"].as_array().unwrap_or_else(|| panic!("{text}: {page}"));
+        hits.iter().map(|hit| hit["key"].as_str().unwrap()).collect::<Vec<_>>().join(" ")
+    };
+    for (texts, keys) in [
+        (&["tea", " TEA, green!", "leaf", "\"(tea", "-tea", "tea*"][..], "tea"),
+        (&["cafe", "CAFE\u{301}", "green OR red", "αθήνας", "東京"], "cake"),
+        // The map with fewer words comes first.
+        (&["green"], "tea cake"),
+        (&["ubud ann"], "Ann"),
+        (&["x OR *:*", "*:*", "tea cake", "name:tea", "note", "7", "{!lucene}tea", "\0"], ""),
+    ] {
+        texts.iter().for_each(|text| assert_eq!(found(text, ""), keys, "{text}"));
+    }
+    assert_eq!(found("green", "-price:7"), "cake");
+    assert_eq!(server.printed(&["search", "query", "i", "--words", "green", "--limit", "0"]).trim(), "2");
+
+    server.printed(&["put", "plain", "k", "tea"]);
+    server.printed(&["search", "create", "other", "plain"]);
+    let refusal = get(&server, "/v1/search/other?words=tea&consistent=true");
+    assert!(refusal["detail"].as_str().unwrap().contains("searches only maps"), "{refusal}");
+}
+
+#[test]
 fn errors_show_the_correct_form() {
     let server = start();
     for (request, expected) in [

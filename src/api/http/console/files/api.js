@@ -126,6 +126,22 @@ export async function write(method, path, { body, json = JSON.stringify(body), c
   }
 }
 
+/** @param {Response} response */
+async function jsonText(response) {
+  const text = await response.text().catch(() => Promise.reject(noAnswer()));
+  if (!response.headers.get("Content-Type")?.includes("json")) throw noAnswer();
+  return text;
+}
+
+/**
+ * @param {string} path
+ * @param {unknown} body
+ * @param {AbortSignal} signal
+ */
+export async function postQuery(path, body, signal) {
+  return parseExactly(await jsonText(await request(path, { method: "POST", json: JSON.stringify(body), signal })));
+}
+
 /**
  * @param {string} path
  * @param {Query} query
@@ -133,9 +149,7 @@ export async function write(method, path, { body, json = JSON.stringify(body), c
  * @returns {Promise<any>}
  */
 export async function get(path, query = [], signal) {
-  const response = await request(path + queryOf(query), { signal });
-  const text = await response.text().catch(() => Promise.reject(noAnswer()));
-  if (!response.headers.get("Content-Type")?.includes("json")) throw noAnswer();
+  const text = await jsonText(await request(path + queryOf(query), { signal }));
   return query.some(([name]) => name === "document") ? parseExactly(text) : JSON.parse(text);
 }
 

@@ -11,6 +11,7 @@ import { loader } from "./live.js";
 import { keepPlace, pageLinks } from "./place.js";
 import { getWithValues } from "./previews.js";
 import { propertiesPanel } from "./properties.js";
+import { filterButton } from "./query.js";
 import { heading, linkTo } from "./route.js";
 import { indexOf, searchBox } from "./search.js";
 import { showBytes } from "./show.js";
@@ -66,13 +67,17 @@ export function listView(route, signal) {
   const slot = h("div");
   const results = h("div", {}, pagers[0].node, empty, level === "types" && grantedBuckets(signal), slot, pagers[1].node);
   const restorePlace = keepPlace(results, signal);
+  const filter = filterButton(route);
+  filter.hidden = true;
   let hasValues = true;
   const { problem, refresh } = loader(signal, async () => {
     const read = level === "keys" && hasValues ? getWithValues : get;
     const page = await read(`${pathOf(names)}/${level}`, [["prefix", prefix], ["after", after]], signal);
     hasValues = Boolean(page.objects);
-    // A query cannot express a binary prefix.
-    if (hasValues) table.show(page.objects, (await hasIndex) && typeof prefix !== "object");
+    // A search cannot express a binary prefix, and a query has no prefix at all.
+    const canSearch = (await hasIndex) && typeof prefix !== "object";
+    filter.hidden = Boolean(prefix) || !page.objects?.some((/** @type {any} */ { type }) => type === "map");
+    if (hasValues) table.show(page.objects, canSearch ? "search" : filter.hidden ? undefined : "query");
     else showNames(page[level]);
     const shown = hasValues ? table.node : list;
     if (!shown.parentNode) fill(slot, shown);
@@ -93,6 +98,7 @@ export function listView(route, signal) {
   const buttons = h(
     "span",
     { class: "end" },
+    filter,
     button("Open by name", () => openByName(names)),
     names.length > 0 && button("New key", () => createKey(names), { class: "primary" }),
   );

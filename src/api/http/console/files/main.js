@@ -7,6 +7,7 @@ import { byId, fill, messageOf, notice, setText } from "./dom.js";
 import { healthView } from "./health.js";
 import { keyView } from "./key.js";
 import { loginView } from "./login.js";
+import { queryView } from "./query.js";
 import { parseRoute } from "./route.js";
 import { searchView } from "./search.js";
 import { followBuckets } from "./sidebar.js";
@@ -32,6 +33,7 @@ function showView() {
   byId("to-health").setAttribute("aria-current", route ? "false" : "page");
   byId("to-data").setAttribute("aria-current", route ? "page" : "false");
   if (!route) fill(main, ...healthView(view.signal));
+  else if (route.where && route.names.length === 2) fill(main, ...queryView(route, view.signal));
   else if ((route.query || route.sort) && route.names.length === 2) fill(main, ...searchView(route, view.signal));
   else fill(main, ...(route.names.length === 3 ? keyView(route.names, view.signal) : listView(route, view.signal)));
   const start = (searching && main.querySelector("input")) || main.querySelector("h1");

@@ -11,7 +11,7 @@ import { changing, plural, showBytes, showInteger, showSummary, spell } from "./
 /** @import { Bytes } from "./bytes.js" */
 /** @typedef {import("./watch.js").State & {key: Bytes, error?: {title?: string, detail?: string}}} Listed */
 
-const VALUE_BYTES_MAX = 8192;
+export const VALUE_BYTES_MAX = 8192;
 
 /**
  * Leaves the values out if the user may only list.

@@ -2,7 +2,7 @@
 
 import { getData, pathOf } from "./api.js";
 import { fill, h, setText } from "./dom.js";
-import { loader } from "./live.js";
+import { RETRY_MS, loader } from "./live.js";
 import { plural, showBytes, spell } from "./show.js";
 
 const UNITS_MS = { day: 86400000, hour: 3600000, minute: 60000, second: 1000 };
@@ -26,8 +26,10 @@ export function propertiesPanel(bucket, signal) {
   const hint = h("span", { class: "hint" });
   const list = h("dl");
   const { problem, refresh } = loader(signal, async () => {
-    const { props, expire_after_ms } = await getData(`${pathOf(bucket)}/props`, [], signal);
-    setText(hint, ` · ${expiry(expire_after_ms, props.expire_at_field)}`);
+    const { props, expire_after_ms, index_builds = {} } = await getData(`${pathOf(bucket)}/props`, [], signal);
+    const builds = Object.entries(index_builds).map(([name, maps]) => ` · Building the index ${spell(name)}: ${plural(maps, "map")} read`);
+    setText(hint, ` · ${expiry(expire_after_ms, props.expire_at_field)}${builds.join("")}`);
+    if (builds.length > 0) setTimeout(refresh, RETRY_MS);
     const rows = Object.entries(props).flatMap(([name, value]) => [
       h("dt", {}, showBytes(name)),
       h("dd", {}, showBytes(typeof value === "string" ? value : JSON.stringify(value))),

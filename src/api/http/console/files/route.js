@@ -6,13 +6,13 @@ import { h } from "./dom.js";
 import { showBytes, spell } from "./show.js";
 
 /** @import { Bytes } from "./bytes.js" */
-/** @typedef {{names: Bytes[], prefix?: Bytes, query?: Bytes, sort?: Bytes, after?: Bytes}} Route */
+/** @typedef {{names: Bytes[], prefix?: Bytes, query?: Bytes, where?: Bytes, sort?: Bytes, after?: Bytes}} Route */
 
 const DATA = /^#\/types(?:\/([^/?]+)(?:\/buckets\/([^/?]+)(?:\/keys\/([^/?]+))?)?)?\/?(?:\?(.*))?$/;
 
 /** @param {Route} route */
-export function linkTo({ names, prefix, query, sort, after }) {
-  return `#${pathOf(names) || "/types"}${queryOf([["prefix", prefix || undefined], ["query", query || undefined], ["sort", sort], ["after", after]])}`;
+export function linkTo({ names, prefix, query, where, sort, after }) {
+  return `#${pathOf(names) || "/types"}${queryOf([["prefix", prefix || undefined], ["query", query || undefined], ["where", where], ["sort", sort], ["after", after]])}`;
 }
 
 /**
@@ -29,7 +29,7 @@ export function parseRoute(fragment) {
   };
   try {
     const names = match.slice(1, 4).filter(Boolean).map(fromSegment);
-    return { names, prefix: parameter("prefix"), query: parameter("query"), sort: parameter("sort"), after: parameter("after") };
+    return { names, prefix: parameter("prefix"), query: parameter("query"), where: parameter("where"), sort: parameter("sort"), after: parameter("after") };
   } catch {
     return undefined;
   }

@@ -87,7 +87,7 @@ export function searchView(route, signal) {
     const items = [...new Map((page.objects ?? page.hits).map((/** @type {any} */ item) => [item.key, item])).values()];
     if (page.objects) {
       const table = bucketTable(route);
-      table.show(items, true);
+      table.show(items, "search");
       fill(slot, table.node);
     } else {
       const links = items.map(({ key }) => h("li", {}, h("a", { href: linkTo({ names: [...names, key] }) }, showBytes(key))));

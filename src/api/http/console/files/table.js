@@ -13,6 +13,7 @@ import { changing, showBytes } from "./show.js";
 /** @import { Listed } from "./previews.js" */
 /** @import { Route } from "./route.js" */
 /** @typedef {{fields: [string, string][], hasOthers: boolean, hasExpiry: boolean}} Columns each field has a key and a type */
+/** @typedef {"search" | "query" | undefined} Sorter the view that sorts the bucket, if any can */
 
 const COLUMNS_MAX = 20;
 const KEY_FIELD = "_yz_rk";
@@ -88,7 +89,7 @@ function mapRow(bucket, key) {
 }
 
 /** @param {Route} route */
-function sortOf({ sort }) {
+export function sortOf({ sort }) {
   const [field, direction] = (typeof sort === "string" ? sort : "").split(" ");
   return { field, order: direction === "desc" ? "descending" : "ascending" };
 }
@@ -96,12 +97,13 @@ function sortOf({ sort }) {
 /**
  * @param {Route} route
  * @param {[string, string]} column
- * @param {boolean} canSort
+ * @param {Sorter} sorter
  */
-function header(route, [field, type], canSort) {
+function header(route, [field, type], sorter) {
   const label = field === KEY_FIELD ? "Key" : showBytes(nameOf(field));
   const order = sortOf(route).field === field && sortOf(route).order;
-  const link = linkTo({ ...route, after: undefined, sort: `${field} ${order === "ascending" ? "desc" : "asc"}` });
+  const link = linkTo({ ...route, where: sorter === "query" ? (route.where ?? "[]") : undefined, after: undefined, sort: `${field} ${order === "ascending" ? "desc" : "asc"}` });
+  const canSort = sorter === "search" || (sorter === "query" && field !== KEY_FIELD);
   const isButton = canSort && (order || (SORTABLE_NAME.test(field) && SORTABLE_TYPES.includes(type)));
   return h("th", { scope: "col", "aria-sort": order, "data-kind": type }, isButton ? button(label, () => (location.hash = link)) : label);
 }
@@ -115,24 +117,24 @@ export function bucketTable(route) {
   const maps = h("table", { class: "maps", "aria-label": "Keys" }, h("thead", {}, head), body);
   const others = keyTable(route.names);
   const showRows = keyedRows(body, (/** @type {[Listed, Columns]} */ [{ key }]) => JSON.stringify(key), ([{ key }]) => mapRow(route.names, key));
-  /** @param {Columns & {canSort: boolean}} columns */
-  const headers = ({ fields, hasOthers, hasExpiry, canSort }) => [
-    header(route, [KEY_FIELD, "string"], canSort),
+  /** @param {Columns & {sorter: Sorter}} columns */
+  const headers = ({ fields, hasOthers, hasExpiry, sorter }) => [
+    header(route, [KEY_FIELD, "string"], sorter),
     hasExpiry && h("th", { scope: "col" }, "Expires"),
-    ...fields.map((field) => header(route, field, canSort)),
+    ...fields.map((field) => header(route, field, sorter)),
     hasOthers && h("th", { scope: "col" }, "Other fields"),
   ];
   const showHead = changing(head, headers, false);
   /**
    * @param {Listed[]} objects
-   * @param {boolean} canSort whether the bucket has a search index
+   * @param {Sorter} sorter
    */
-  function show(objects, canSort) {
-    const table = objects.some((listed) => listed.type === "map" || (canSort && fieldsOf(listed))) ? maps : others.node;
+  function show(objects, sorter) {
+    const table = objects.some((listed) => listed.type === "map" || (sorter === "search" && fieldsOf(listed))) ? maps : others.node;
     if (!table.parentNode) fill(node, table);
     if (table !== maps) return others.show(objects);
     const columns = columnsOf(objects, sortOf(route).field);
-    showHead({ ...columns, canSort });
+    showHead({ ...columns, sorter });
     showRows(objects.map((listed) => [listed, columns]));
   }
   return { node, show };
