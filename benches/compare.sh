@@ -8,7 +8,7 @@
 #   -K KEYS      a different number for the second server. Each turn then waits until both servers are idle
 #   -d DIR       a directory on the disk to use (default: target). On a tmpfs, such as /dev/shm, syncs cost almost nothing
 #   -p PROGRAM   another Ombak binary, which replaces Valkey
-#   -P           PostgreSQL replaces Valkey, for the cases map-1, map-8, map-16 and map-64. It gets its load from pgbench,
+#   -P           PostgreSQL replaces Valkey, for the cases that -P -l lists. It gets its load from pgbench,
 #                and as much memory as Ombak's store. Each server is suspended during the other's turns
 #   -c           also counts system calls and context switches, which slows both servers. It needs perf, and usually root
 #   -l           lists the cases. CASE is a name, or a pattern such as 'counter-*' (default: all)
@@ -27,7 +27,7 @@ usage() { sed -n '2,/^set/s/^# //p' "$0"; exit "$1"; }
 # A throughput case is named WORKLOAD-CONNECTIONS. `hset` compares a map update with a single HSET.
 all_cases=({map,hset,fetch-map,counter,put}-64{,-pipelined} {get,ping}-64 {map,counter,put}-256 map-{1,8,16} latency-{map,fetch-map}
     p99-over-fsync writes-per-fsync)
-rounds=5 seconds=3 own_keys=10000 other_keys='' dir=$root/target other='' events='' rival=valkey
+rounds=5 seconds=3 own_keys=10000 other_keys='' dir=$root/target other='' events='' rival=valkey lists=''
 while getopts n:s:k:K:d:p:Pclh option; do
     case $option in
         n) rounds=$OPTARG ;;
@@ -38,13 +38,16 @@ while getopts n:s:k:K:d:p:Pclh option; do
         p) other=$OPTARG rival=other ;;
         P) rival=postgres ;;
         c) need_tools perf; events=raw_syscalls:sys_enter,syscalls:sys_enter_epoll_wait,syscalls:sys_enter_futex,context-switches ;;
-        l) printf '%s\n' "${all_cases[@]}"; exit ;;
+        l) lists=1 ;;
         h) usage 0 ;;
         *) usage 2 >&2 ;;
     esac
 done
 shift $((OPTIND - 1))
 [ "$rival" != postgres ] || all_cases=(map-{1,8,16,64})
+# `query` reads a customer's 20 latest orders through an index, and `indexed` changes the time of an order.
+[ "$rival" = valkey ] || all_cases+=({query,indexed}-16)
+[ -z "$lists" ] || { printf '%s\n' "${all_cases[@]}"; exit; }
 cases=()
 for pattern in "${@:-*}"; do
     count=${#cases[@]}
@@ -67,12 +70,12 @@ need_program
 
 mkdir -p "$dir"
 work=$(mktemp -d "$dir/compare.XXXXXX")
-declare -A pid port protocol keys=([ombak]=$own_keys [$rival]=${other_keys:-$own_keys})
+declare -A pid port http_port protocol keys=([ombak]=$own_keys [$rival]=${other_keys:-$own_keys})
 trap 'kill_server; stop_postgres; for SERVER_PID in "${pid[@]}"; do kill_server; done; rm -rf "$work"' EXIT
 
 start_ombak() { # server program
     OMBAK=$2 start_server "$work/$1"
-    pid[$1]=$SERVER_PID port[$1]=$PORT protocol[$1]=pbc SERVER_PID=''
+    pid[$1]=$SERVER_PID port[$1]=$PORT http_port[$1]=$HTTP_PORT protocol[$1]=pbc SERVER_PID=''
 }
 
 # Valkey cannot choose a free port, so this tries random ones. Snapshots and rewrites would only slow it down.
@@ -89,11 +92,11 @@ start_valkey() {
 
 # Sets requests, rate, p50, p99, p999 and cpu_us, which is the server's CPU time per request.
 load() { # server workload connections mode...
-    local ticks counter=()
+    local ticks counter=() target=("${protocol[$1]}" "127.0.0.1:${port[$1]}")
+    [[ ! $2 =~ orders|query|indexed ]] || target=(http "127.0.0.1:${http_port[$1]}")
     [ -z "$events" ] || counter=(perf stat -x ',' -o "$work/events" -e "$events" -p "${pid[$1]}" --)
     ticks=$(cpu_ticks "${pid[$1]}")
-    "${counter[@]}" "$root/target/load/release/examples/load" "${protocol[$1]}" "127.0.0.1:${port[$1]}" \
-        "$2" "${keys[$1]}" "${@:3}" >"$work/run"
+    "${counter[@]}" "$root/target/load/release/examples/load" "${target[@]}" "$2" "${keys[$1]}" "${@:3}" >"$work/run"
     read -r requests rate p50 p99 p999 <"$work/run"
     cpu_us=$(ratio $((($(cpu_ticks "${pid[$1]}") - ticks) * 1000000 / $(getconf CLK_TCK))) "$requests")
     [ -z "$other_keys" ] || wait_until_idle "${pid[$1]}" 600
@@ -119,11 +122,11 @@ throughput() { # workload connections pipeline
 }
 
 # A suspended server cannot do its background work during the other's turn.
-against_postgres() { # connections
+against_postgres() { # workload connections
     local -A rates
     for server in "${order[@]}"; do
         signal_server "$server" CONT
-        if [ "$server" = postgres ]; then load_postgres "$1" "$seconds"; else load ombak map "$1" closed 1 "$seconds"; fi
+        if [ "$server" = postgres ]; then load_postgres "$1" "$2" "$seconds"; else load ombak "$1" "$2" closed 1 "$seconds"; fi
         signal_server "$server" STOP
         rates[$server]=$rate
         record "$server, requests/s" "$rate"
@@ -184,6 +187,10 @@ for server in "${order[@]}"; do
     [ "$server" != postgres ] || continue
     [[ ! ${cases[*]} =~ map|hset ]] || load "$server" fill-map 64 once 16
     [[ ! ${cases[*]} =~ get|put ]] || load "$server" put 64 once 16
+    [[ ${cases[*]} =~ query|indexed ]] || continue
+    "$OMBAK" props set maps/orders '{"props": {"indexes": {"latest": {"fields": ["customer", "placed"]}}}}' \
+        --host "127.0.0.1:${http_port[$server]}" >/dev/null
+    load "$server" fill-orders 64 once 16
 done
 rival_program=$rival-server
 echo "$("$OMBAK" --version) against $("${other:-${rival_program/postgres-server/postgres}}" --version | cut -d' ' -f1-3); $(nproc) processors, $(uname -sr)"
@@ -192,12 +199,11 @@ echo "an append and its fdatasync take $(sync_time_us p50) us (median)"
 for round in $(seq "$rounds"); do
     for name in "${cases[@]}"; do
         case $name in
-            map-*[0-9]) if [ "$rival" = postgres ]; then against_postgres "${name#map-}"; else throughput map "${name#map-}" 1; fi ;;
             latency-*) latency "${name#latency-}" ;;
             p99-over-fsync) p99_over_fsync ;;
             writes-per-fsync) writes_per_fsync ;;
             *-pipelined) throughput "${name%-64-pipelined}" 64 16 ;;
-            *) throughput "${name%-*}" "${name##*-}" 1 ;;
+            *) if [ "$rival" = postgres ]; then against_postgres "${name%-*}" "${name##*-}"; else throughput "${name%-*}" "${name##*-}" 1; fi ;;
         esac
     done
     order=("${order[1]}" "${order[0]}")

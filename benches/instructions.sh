@@ -8,12 +8,13 @@
 #           `map-conditional` is `map-plain` with a condition on the counter
 #           `map+register` and `fetch-map+register` give each map a register with a time. With `+deadline`, expire_at_field names it
 #           `map+ttl` and `put+ttl` give the bucket a TTL. `map-renewing` is `map-plain` with a later deadline in each update
+#           `map+index` gives the bucket an index on a register that the updates do not change
 #           `batch` and `transaction` are the same two updates of maps through /v1, without and with `atomic`
 #           `suffixed` and `document` are the same update of four fields through /v1, without and with `document=true`
 #   PIPELINE   requests in flight, for the workloads of `ombak bench` (default: 1)
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-[ $# -gt 0 ] || { sed -n 2,13p "$0" >&2; exit 2; }
+[ $# -gt 0 ] || { sed -n '2,/^set/s/^# //p' "$0" >&2; exit 2; }
 # shellcheck source=../tests/support/server.sh
 . "$root/tests/support/server.sh"
 need_program
@@ -55,13 +56,14 @@ set_props() { # TYPE BUCKET PROPERTIES
     curl -fsS -X PUT "http://127.0.0.1:$HTTP_PORT/types/$1/buckets/$2/props" -H 'Content-Type: application/json' -d '{"props": {'"$3"'}}'
 }
 
-add_times() { # register|deadline|ttl
+add_times() { # register|deadline|ttl|index
     local key field=
     if [ "$1" = ttl ]; then
         for key in maps default; do set_props "$key" bench '"expire_after_ms": 86400000'; done
         return
     fi
-    [ "$1" = register ] || field=', "expire_at_field": "expires_register"'
+    [ "$1" != deadline ] || field=', "expire_at_field": "expires_register"'
+    [ "$1" != index ] || "$client" props set maps/bench '{"props": {"indexes": {"i": {"fields": ["expires"]}}}}' --host "127.0.0.1:$HTTP_PORT" >/dev/null
     set_props maps bench '"allow_mult": true'"$field"
     "$client" keys maps/bench --host "127.0.0.1:$PORT" | while read -r key; do
         echo "DtUpdateReq type: 'maps' bucket: 'bench' key: '$key' op { map_op {" \

@@ -19,6 +19,35 @@ start_postgres() { # bytes of memory
         "-p ${port[postgres]} -h 127.0.0.1 -k '' -c shared_buffers=$(($1 >> 20))MB -c max_wal_size=4GB") >>"$work/postgres.log"
     pid[postgres]=$(head -1 "$data/data/postmaster.pid")
     createdb --host 127.0.0.1 --port "${port[postgres]}" --username bench bench
+    [[ ! ${cases[*]} =~ map ]] || fill_postgres_maps
+    [[ ! ${cases[*]} =~ query|indexed ]] || fill_postgres_orders
+}
+
+fill_postgres_orders() {
+    local last=$((${keys[postgres]} - 1))
+    sql <<SQL
+CREATE TABLE orders (key text PRIMARY KEY, value jsonb NOT NULL) WITH (fillfactor = 90);
+INSERT INTO orders
+    SELECT key, jsonb_build_object('customer', 'customer-' || lpad((number / 100)::text, 12, '0'),
+        'placed', (1e12 + random() * 1e12)::bigint, 'state', 'open', 'note', key || ' ' || key)
+    FROM generate_series(0, $last) number, concat('key-', lpad(number::text, 12, '0')) key;
+CREATE INDEX ON orders ((value ->> 'customer'), ((value -> 'placed')::bigint));
+VACUUM ANALYZE orders;
+CHECKPOINT;
+SQL
+    cat >"$work/query.sql" <<SQL
+\\set customer random(0, $last) / 100
+SELECT key, value FROM orders WHERE value ->> 'customer' = 'customer-' || lpad(:customer, 12, '0')
+    ORDER BY (value -> 'placed')::bigint DESC LIMIT 20;
+SQL
+    cat >"$work/indexed.sql" <<SQL
+\\set key random(0, $last)
+\\set placed random(1000000000000, 1999999999999)
+UPDATE orders SET value = jsonb_set(value, '{placed}', to_jsonb(:placed::bigint)) WHERE key = 'key-' || lpad(:key, 12, '0');
+SQL
+}
+
+fill_postgres_maps() {
     sql <<SQL
 CREATE TABLE maps (key text PRIMARY KEY, value jsonb NOT NULL) WITH (fillfactor = 90);
 INSERT INTO maps
@@ -28,7 +57,7 @@ INSERT INTO maps
 VACUUM ANALYZE maps;
 CHECKPOINT;
 SQL
-    cat >"$work/update.sql" <<SQL
+    cat >"$work/map.sql" <<SQL
 \\set key random(0, ${keys[postgres]} - 1)
 \\set member random(0, 9)
 \\set name random(0, 1000000000000)
@@ -51,8 +80,8 @@ signal_server() { # server signal
 }
 
 # Sets rate.
-load_postgres() { # connections seconds
+load_postgres() { # workload connections seconds
     pgbench --host 127.0.0.1 --port "${port[postgres]}" --username bench --no-vacuum --protocol prepared \
-        --file "$work/update.sql" --client "$1" --time "$2" bench >"$work/run"
+        --file "$work/$1.sql" --client "$2" --time "$3" bench >"$work/run"
     rate=$(sed -nE 's/^tps = ([0-9]+).*/\1/p' "$work/run")
 }

@@ -1,6 +1,7 @@
 //! The load generator of `benches/compare.sh`. One event loop drives either server, so the comparison does not depend on
 //! the efficiency of two different clients.
 
+mod http;
 mod pbc;
 mod resp;
 mod workload;
@@ -19,7 +20,7 @@ use self::workload::Workload;
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
-const USAGE: &str = "usage: load pbc|resp ADDRESS WORKLOAD KEYS CONNECTIONS \
+const USAGE: &str = "usage: load http|pbc|resp ADDRESS WORKLOAD KEYS CONNECTIONS \
                      (once PIPELINE | closed PIPELINE SECONDS | paced RATE SECONDS)";
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 const READ_BYTES: usize = 64 * 1024;
@@ -30,6 +31,7 @@ fn main() -> Result<()> {
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let [protocol, address, name, keys, connections, ref mode @ ..] = arguments[..] else { return Err(USAGE.into()) };
     let workload = match protocol {
+        "http" => http::workload(name),
         "pbc" => pbc::workload(name),
         "resp" => resp::workload(name),
         _ => return Err(USAGE.into()),

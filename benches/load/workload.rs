@@ -1,18 +1,23 @@
-//! A request that is encoded once. Each use only replaces its key, its set member and the random half of its value.
+//! A request that is encoded once. Each use only replaces its placeholders.
 
 use std::ops::Range;
 
 /// Each placeholder is a run of one of these characters.
 const KEY_MARK: u8 = b'K';
 const MEMBER_MARK: u8 = b'M';
+const CUSTOMER_MARK: u8 = b'C';
+const NUMBER_MARK: u8 = b'N';
 const RANDOM_MARK: u8 = b'?';
 const DIGITS: usize = 12;
 
 pub(crate) const KEY: &str = "key-KKKKKKKKKKKK";
 pub(crate) const MEMBER: &str = "member-MMMMMMMMMMMM";
+pub(crate) const CUSTOMER: &str = "customer-CCCCCCCCCCCC";
+pub(crate) const NUMBER: &str = "1NNNNNNNNNNNN";
 pub(crate) const REGISTER_BYTES: usize = 64;
 pub(crate) const OBJECT_BYTES: usize = 1024;
 const MEMBERS: u64 = 10;
+const ORDERS_PER_CUSTOMER: u64 = 100;
 
 /// The length of the first `count` replies, or `None` if they are incomplete. An error reply becomes an error.
 pub(crate) type Parser = fn(input: &[u8], count: usize) -> Result<Option<usize>, String>;
@@ -39,7 +44,8 @@ impl Workload {
     pub(crate) fn new(name: &str, messages: &[Vec<u8>], parser: Parser) -> Self {
         let (request, mut placeholders, mut start) = (messages.concat(), Vec::new(), 0);
         for run in request.chunk_by(u8::eq) {
-            if run.len() >= DIGITS && [KEY_MARK, MEMBER_MARK, RANDOM_MARK].contains(&run[0]) {
+            if run.len() >= DIGITS && [KEY_MARK, MEMBER_MARK, CUSTOMER_MARK, NUMBER_MARK, RANDOM_MARK].contains(&run[0])
+            {
                 placeholders.push((run[0], start..start + run.len()));
             }
             start += run.len();
@@ -47,6 +53,7 @@ impl Workload {
         let response_bytes_min = match name {
             "get" => OBJECT_BYTES,
             "fetch-map" => REGISTER_BYTES + all_members().concat().len(),
+            "query" => 20 * (CUSTOMER.len() + NUMBER.len() + 3 * KEY.len()),
             _ => 0,
         };
         Self { request, placeholders, parser, replies: messages.len(), response_bytes_min }
@@ -60,6 +67,8 @@ impl Workload {
             match *mark {
                 KEY_MARK => write_digits(key, placeholder),
                 MEMBER_MARK => write_digits(fastrand::u64(..MEMBERS), placeholder),
+                CUSTOMER_MARK => write_digits(key / ORDERS_PER_CUSTOMER, placeholder),
+                NUMBER_MARK => write_digits(fastrand::u64(..), placeholder),
                 _ => fastrand::fill(placeholder),
             }
         }

@@ -4,6 +4,7 @@ use fastrand::Rng;
 use serde_json::json;
 
 use super::Site;
+use super::merge::{Fork, post};
 use crate::archives::{wait_until_followed, wait_until_shipped};
 use crate::queries::query_model::{check, declare, fill, first_error, indexes, wait_for_indexes};
 use crate::support::seed;
@@ -31,4 +32,18 @@ fn a_standby_answers_queries_and_enforces_unique_indexes_after_its_promotion() {
     assert_eq!(Client::of(&standby).refused("POST", &key("maps", "second"), registration), "409 duplicate");
     check(&[&standby], random);
     standby.warnings();
+}
+
+#[test]
+fn a_merge_skips_and_lists_a_write_that_repeats_a_unique_value() {
+    let fork =
+        Fork::after(&[], |server| declare(server, json!({ "address": { "fields": ["address"], "unique": true } })));
+    for (server, name, address) in
+        [(&fork.winner, "first", "x"), (&fork.loser, "second", "x"), (&fork.loser, "third", "y")]
+    {
+        post(server, name, None, json!({ "update": { "address_register": address } }));
+    }
+    fork.resolve();
+    fork.expect_skip("skip\tmaps/b\tsecond\t");
+    assert_eq!(fork.winner.printed(&["keys", "maps/b"]), "first\nthird\n");
 }

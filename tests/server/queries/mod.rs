@@ -13,7 +13,7 @@ use fastrand::Rng;
 use serde_json::{Value as Json, json};
 
 use self::any_store::{keys, put};
-use self::query_model::{BUCKET, declare, fill, first_error, indexes, query};
+use self::query_model::{BUCKET, declare, fill, first_error, indexes, query, wait_for_indexes};
 use crate::requests::{in_register, map, update};
 use crate::support::{Server, seed, sized, wait_until};
 use crate::v1::{Client, attempt, key};
@@ -54,6 +54,25 @@ fn a_query_that_would_read_too_many_maps_names_the_index_that_it_needs() {
     assert_eq!(all.lines().count(), 5500);
     declare(&server, json!({}));
     assert_eq!(client.refused("POST", &format!("{BUCKET}/query"), asked), "409 needs_index");
+}
+
+#[test]
+fn dropping_an_index_frees_its_space() {
+    let (server, random) = (Server::start(), &mut Rng::with_seed(seed()));
+    let mut text = || (0..400).map(|_| random.alphanumeric()).collect::<String>();
+    let writes: Json = (0..1000).map(|n| json!({ "key": n.to_string(), "update": { "text": text() } })).collect();
+    let body = json!({ "writes": writes }).to_string();
+    assert_eq!(Client::of(&server).text("POST", &format!("{BUCKET}/write?document=true"), &body).0, 200);
+    let table_bytes = || {
+        server.printed(&["compact"]);
+        server.metric("ombak_store_tables_bytes")
+    };
+    let without_index = table_bytes();
+    declare(&server, json!({ "text": { "fields": ["text"] } }));
+    wait_for_indexes(&server);
+    assert!(table_bytes() > without_index + 300e3);
+    declare(&server, json!({}));
+    wait_until("the entries are removed", || table_bytes() < without_index + 50e3);
 }
 
 #[test]

@@ -71,6 +71,7 @@ def db(request, connect, server, tmp_path):
         yield connect(front.url)
 
 
+@pytest.mark.both_stores
 def test_a_query_pages_and_a_live_query_follows_its_result(db):
     maps = db.maps("b")
     maps.configure(indexes={"n": {"fields": ["shop", "in.n"]}}, changes_retention_ms="1h")
