@@ -22,7 +22,7 @@ pub(super) const WORDS: &str = "\u{2}words";
 pub(super) static WORDS_FIELD: LazyLock<Field> = LazyLock::new(|| {
     let analyzer = Analyzer {
         char_filters: vec![CharFilter::Normalize(Normalizer::Compatibility)],
-        tokenizer: Tokenizer::Standard { characters_max: TOKEN_CHARACTERS_MAX, bigrams: None },
+        tokenizer: Tokenizer::Standard { characters_max: TOKEN_CHARACTERS_MAX.into(), bigrams: None },
         filters: [Normalizer::AsciiFolding, Normalizer::GreekLowerCase].map(Filter::Normalize).into(),
     };
     let text =
