@@ -24,7 +24,7 @@ start_postgres() { # bytes of memory
 }
 
 fill_postgres_orders() {
-    local last=$((${keys[postgres]} - 1))
+    local last=$((keys[postgres] - 1))
     sql <<SQL
 CREATE TABLE orders (key text PRIMARY KEY, value jsonb NOT NULL) WITH (fillfactor = 90);
 INSERT INTO orders
