@@ -124,7 +124,8 @@ mod tests {
     }
 
     fn named(peer: &str, lines: &[(&str, &str)]) -> Forwarded {
-        let headers = lines.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
+        let headers =
+            lines.iter().map(|(name, value)| (name.parse().unwrap(), value.as_bytes().try_into().unwrap())).collect();
         TrustedProxies(["10.0.0.0/8".parse().unwrap()].into()).forwarded(ip(peer), &headers)
     }
 

@@ -172,7 +172,8 @@ fn terms(index: &FieldIndex, cells: &LiveCells) -> BTreeSet<Bytes> {
         members
     };
     let members: Vec<_> = index.fields().iter().map(|field| members_of(&field.path)).collect();
-    let combinations = members.iter().fold(1_usize, |product, members| product.saturating_mul(members.len().max(1)));
+    // Each field contributes its whole value or one member. The entry with only whole values does not count.
+    let combinations = members.iter().fold(1_usize, |product, members| product.saturating_mul(members.len() + 1)) - 1;
     let mut terms = vec![Vec::new()];
     for (field, mut choices) in index.fields().iter().zip(members) {
         if combinations > MEMBERS_MAX && !choices.is_empty() {

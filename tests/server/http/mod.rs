@@ -145,6 +145,14 @@ fn an_unclear_length_in_the_last_header_is_refused_at_once() {
 }
 
 #[test]
+fn a_content_type_keeps_its_non_ascii_parameters() {
+    let server = Server::start();
+    expect_status(204, &ask(&server, "PUT /buckets/b/keys/k", &["Content-Type: text/plain; name=\"é\""], "v"));
+    let answer = ask(&server, "GET /buckets/b/keys/k", &[], "");
+    assert!(answer.contains("text/plain; name=\"é\""), "{answer}");
+}
+
+#[test]
 fn who_is_refused_may_send_the_body_first() {
     let server = Server::start();
     let mut stream =

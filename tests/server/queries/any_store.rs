@@ -123,4 +123,11 @@ fn a_write_with_too_many_indexed_members_is_refused_but_older_maps_are_found() {
     assert!(status == 413 && problem.contains("limited to 1000 members"), "{problem}");
     let mut find = |tag| keys(&query(client, &json!({ "where": [{ "field": "tags", "contains": tag }] })));
     assert_eq!([find("999"), find("1000"), find("x")], ["ab", "a", ""]);
+
+    declare(&server, json!({ "pairs": { "fields": ["x", "y"] } }));
+    for (sizes, status) in [([30, 30], 204), ([1000, 1], 413)] {
+        let [x, y] = sizes.map(|size| value(size)["tags"].clone());
+        let body = json!({ "update": { "x": x, "y": y } }).to_string();
+        assert_eq!(client.text("POST", &(key("maps", "c") + "?document=true"), &body).0, status);
+    }
 }

@@ -41,7 +41,7 @@ impl Sibling {
         let Content { charset, content_encoding, links, user_metadata, indexes, modified, deleted, .. } = &self.content;
         let mut headers = HeaderMap::with_capacity(8);
         let charset = charset.as_ref().map(|charset| format!("; charset={}", String::from_utf8_lossy(charset)));
-        let media_type = HeaderValue::try_from(self.media_type() + &charset.unwrap_or_default());
+        let media_type = HeaderValue::from_bytes((self.media_type() + &charset.unwrap_or_default()).as_bytes());
         headers.insert("content-type", media_type.unwrap_or(HeaderValue::from_static(TYPE_DEFAULT)));
         if let Some(encoding) = content_encoding {
             set(&mut headers, "content-encoding", encoding.clone());
