@@ -316,7 +316,7 @@ config_keys! {
         "Memory limit for the store's memtables, block cache, filters and indexes. 0 means a quarter of the available memory, taking cgroup limits and `ulimit -d` into account.";
     cache_size_bytes: u64 = 0,
         "Size of the block cache, which counts towards store_memory_bytes_max. 0 gives the cache all remaining store memory.";
-    log: String = "info,fjall=warn,lsm_tree=warn,lsm_tree::compaction=off,scylla=warn,scylla::client::session_builder=error,scylla::cluster::metadata=off".to_owned(),
+    log: String = "info,fjall=warn,lsm_tree=warn,lsm_tree::compaction=off,lsm_tree::tree=error,scylla=warn,scylla::client::session_builder=error,scylla::cluster::metadata=off".to_owned(),
         "Log level, or a list of filter directives such as \"info,ombak::session=debug\". If you set levels only for specific modules, the other modules keep their defaults. By default, routine flushes and compactions are not logged.";
     log_format: LogFormat = LogFormat::Text,
         "Log format: \"text\" or \"json\".";

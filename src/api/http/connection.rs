@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 
+use futures_util::future::{Either, ready};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper::{Request, Version};
@@ -17,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::cross_origin::Guests;
 use super::options::HttpOptions;
+use super::oversize;
 use super::request::{Head, STREAMS_MAX};
 use super::response::{HEADERS_MAX, Response};
 use super::wire::{Patience, Wire};
@@ -124,7 +126,10 @@ impl Server {
         let wire = Wire::new(stream, socket, patience, in_work.clone());
         let service = service_fn(|request| {
             let at_work = in_work.begin(request.version() == Version::HTTP_2);
-            answer(request, at_work)
+            match oversize::refusal(&request, self.options.header_size_bytes_max) {
+                Some(refusal) => Either::Left(ready(Ok(refusal))),
+                None => Either::Right(answer(request, at_work)),
+            }
         });
         let mut connection = pin!(self.builder.serve_connection(TokioIo::new(wire), service));
         let ended = tokio::select! {

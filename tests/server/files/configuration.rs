@@ -56,7 +56,7 @@ fn values_have_units_and_words_in_the_file_and_the_environment() {
             "log",
             "ombak::session",
             concat!(
-                "\"info,fjall=warn,lsm_tree=warn,lsm_tree::compaction=off,scylla=warn,",
+                "\"info,fjall=warn,lsm_tree=warn,lsm_tree::compaction=off,lsm_tree::tree=error,scylla=warn,",
                 "scylla::client::session_builder=error,scylla::cluster::metadata=off,ombak::session\""
             ),
         ),
