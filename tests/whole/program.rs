@@ -68,7 +68,7 @@ pub fn start(data_dir: &Path, log: &Path) -> Result<(Server, Place), String> {
 
 pub fn start_on(store: &Store, data_dir: &Path, log: &Path) -> Result<(Server, Place), String> {
     let mut command = capped(&serve(data_dir));
-    command.env_remove("OMBAK_STORE").envs(store.iter().cloned());
+    command.env("OMBAK_STORE", "embedded").envs(store.iter().cloned());
     spawn(command, store, data_dir, log)
 }
 

@@ -19,7 +19,7 @@ from ombak import (
     unchanged,
     unset,
 )
-from servers import Nginx
+from servers import IS_CASSANDRA, Nginx
 
 
 class Blocked:
@@ -85,6 +85,9 @@ def test_a_query_pages_and_a_live_query_follows_its_result(db):
         maps.query(exists())
     live = maps.live_query(odd, sort="in.n", reverse=True, limit=2)
     page = next(live)
+    # Cassandra's feed lags, so it can still report the batch.
+    if IS_CASSANDRA and not page.caught_up:
+        page = next(live)
     assert ([item.key for item in page.items], page.caught_up) == (["0001", "0003"], True)
     maps.update("0002", {"other": 1})
     maps.delete("0001")
