@@ -199,7 +199,7 @@ pub enum Consistency {
     /// More than half of the replicas in this datacenter.
     Quorum,
     All,
-    /// For reads: all replicas, but the read fails as [unavailable](DatabaseError::Unavailable) as soon as one is known
+    /// For reads: all replicas, but the read fails as unavailable as soon as one is known
     /// to be slow, or if some are in another datacenter.
     AllIfHealthy,
 }
