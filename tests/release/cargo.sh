@@ -28,7 +28,7 @@ mkdir crate
 tar --touch -xzf "$CARGO_TARGET_DIR/package/$(from-git/bin/ombak --version | tr ' ' -).crate" -C crate --strip-components 1
 cargo install --locked --path crate --debug --root from-crate
 # The compiler notes each file that it has read.
-find "$CARGO_TARGET_DIR/debug/deps" -name 'ombak-*.d' -newer crate -exec sed -n 's/:$//p' {} + >noted
+find "$CARGO_TARGET_DIR/debug/build" -name 'ombak-*.d' -newer crate -exec sed -n 's/:$//p' {} + >noted
 xargs -a noted realpath -m --relative-to . >sources
 expect "the crate has no source that the build does not read" '' "$(cd crate; find src -type f | grep -vxFf ../sources)"
 expect "it has nothing else but its manifest, licence and README" \
