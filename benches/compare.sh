@@ -189,7 +189,7 @@ for server in "${order[@]}"; do
     [[ ! ${cases[*]} =~ get|put ]] || load "$server" put 64 once 16
     [[ ${cases[*]} =~ query|indexed ]] || continue
     "$OMBAK" props set maps/orders '{"props": {"indexes": {"latest": {"fields": ["customer", "placed"]}}}}' \
-        --host "127.0.0.1:${http_port[$server]}" >/dev/null
+        --data-dir "$work/$server/data" >/dev/null
     load "$server" fill-orders 64 once 16
 done
 rival_program=$rival-server

@@ -63,7 +63,8 @@ add_times() { # register|deadline|ttl|index
         return
     fi
     [ "$1" != deadline ] || field=', "expire_at_field": "expires_register"'
-    [ "$1" != index ] || "$client" props set maps/bench '{"props": {"indexes": {"i": {"fields": ["expires"]}}}}' --host "127.0.0.1:$HTTP_PORT" >/dev/null
+    [ "$1" != index ] || curl -fsS -X PATCH "http://127.0.0.1:$HTTP_PORT/v1/types/maps/buckets/bench/props" \
+        -H 'Content-Type: application/json' -d '{"props": {"indexes": {"i": {"fields": ["expires"]}}}}'
     set_props maps bench '"allow_mult": true'"$field"
     "$client" keys maps/bench --host "127.0.0.1:$PORT" | while read -r key; do
         echo "DtUpdateReq type: 'maps' bucket: 'bench' key: '$key' op { map_op {" \

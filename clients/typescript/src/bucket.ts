@@ -268,7 +268,8 @@ export abstract class Bucket<T extends Item> {
         const page = await read();
         const since = await feed(before.next);
         const caughtUp = since.changes.length === 0 && !since.more;
-        const state = JSON.stringify([page.count, page.items.map((item) => [item.key, item.raw.etag])]);
+        const versions = page.items.map((item) => [item.key, item.raw.etag]);
+        const state = JSON.stringify([page.count, page.next === null, versions]);
         // Changes of other maps do not repeat a result that has caught up.
         if (state !== shown?.state || (caughtUp && !shown.caughtUp)) {
           shown = { state, caughtUp };

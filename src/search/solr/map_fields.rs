@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::analysis::{Analyzer, CharFilter, Filter, Normalizer, TOKEN_CHARACTERS_MAX, Tokenizer};
+use super::analysis::{Analyzer, CharFilter, Filter, Normalizer, Tokenizer};
 use super::schema::{Field, Kind, Text};
 use crate::domain::datatype::document::Leaf;
 
@@ -21,8 +21,8 @@ pub(super) const MARKS: &str = "\u{1}";
 pub(super) const WORDS: &str = "\u{2}words";
 pub(super) static WORDS_FIELD: LazyLock<Field> = LazyLock::new(|| {
     let analyzer = Analyzer {
-        char_filters: vec![CharFilter::Normalize(Normalizer::Compatibility)],
-        tokenizer: Tokenizer::Standard { characters_max: TOKEN_CHARACTERS_MAX.into(), bigrams: None },
+        char_filters: vec![CharFilter::Normalize(Normalizer::PlainLetters)],
+        tokenizer: Tokenizer::Characters,
         filters: [Normalizer::AsciiFolding, Normalizer::GreekLowerCase].map(Filter::Normalize).into(),
     };
     let text =

@@ -94,6 +94,16 @@ def test_a_query_pages_and_a_live_query_follows_its_result(db):
     assert [item.key for item in next(live).items] == ["0003", "0005"]
 
 
+def test_a_live_query_reports_that_a_second_page_has_appeared(db):
+    maps = db.maps("b")
+    maps.configure(changes_retention_ms="1h")
+    maps.update("a", {"n": 1})
+    live = maps.live_query(sort="n", limit=1)
+    assert next(live).next is None
+    maps.update("b", {"n": 2})
+    assert next(live).next is not None
+
+
 def test_a_context_limits_removals_and_guards_a_put(db):
     maps = db.maps("b")
     read = maps.update_and_get("k", {"tags": add("a", "b"), "note": "old"})

@@ -85,7 +85,8 @@ class Documents[D: (Blocking, Async), T: Item[Any]](Bucket[D, T]):
                 page = yield from self._query(members, limit, None, count)
                 since = yield from self._feed(before["next"])
                 page = replace(page, caught_up=not (since["changes"] or since["more"]))
-                state = (page.caught_up, page.count, [(item.key, item.raw["etag"]) for item in page.items])
+                versions = [(item.key, item.raw["etag"]) for item in page.items]
+                state = (page.caught_up, page.count, page.next is None, versions)
                 # Changes of other maps do not repeat a result that has caught up.
                 if shown is None or state[1:] != shown[1:] or state[0] > shown[0]:
                     shown = state

@@ -14,8 +14,8 @@ pub(crate) enum Normalizer {
     /// Converts `I` to the dotless `ı`.
     TurkishLowerCase,
     AsciiFolding,
-    /// Unicode's NFKC, which unifies the encodings of a letter.
-    Compatibility,
+    /// Unifies the encodings of a letter, drops accents and soft hyphens, and replaces punctuation with spaces.
+    PlainLetters,
     /// Applies to lowercase Latin vowels and `ç`. The Spanish `ñ` is a separate letter and is kept.
     RemoveAccents,
     /// Converts full-width ASCII and half-width katakana to their usual forms.
@@ -40,12 +40,12 @@ impl Normalizer {
                 _ => lower_case(text),
             },
             Self::TurkishLowerCase => lower_case(&text.replace("I\u{307}", "i").replace('I', "ı")),
+            Self::PlainLetters => text.nfkd().filter_map(plain_letter).nfc().collect(),
             _ if text.is_ascii() => text.into(),
             Self::AsciiFolding => {
                 let mut folder = AsciiFoldingFilter.transform(RawTokenizer::default());
                 folder.token_stream(text).next().map(|token| token.text.clone()).unwrap_or_default()
             }
-            Self::Compatibility => text.nfkc().collect(),
             Self::RemoveAccents => text.chars().map(remove_accent).collect(),
             Self::CjkWidth => cjk_width(text),
             Self::Arabic => text.chars().filter_map(arabic).collect(),
@@ -58,6 +58,14 @@ impl Normalizer {
 /// Maps each character to one character regardless of its context, so that a prefix remains a prefix.
 fn lower_case(text: &str) -> String {
     text.chars().map(|character| character.to_lowercase().next().unwrap_or(character)).collect()
+}
+
+fn plain_letter(character: char) -> Option<char> {
+    match character {
+        '\u{ad}' | '\u{300}'..='\u{36f}' | '\u{5b0}'..='\u{5bd}' | '\u{64b}'..='\u{655}' => None,
+        _ if character.is_ascii_punctuation() || matches!(character, '‘' | '’') => Some(' '),
+        _ => Some(character),
+    }
 }
 
 fn base_letter(character: char) -> char {

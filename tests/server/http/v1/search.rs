@@ -67,6 +67,10 @@ fn words_find_the_strings_of_maps_and_have_no_syntax() {
     let server = start();
     let mut client = Client::of(&server);
     for (name, value) in [
+        (
+            "note",
+            json!({ "text": "O'Brien’s l'été, mo.lee@example.com: snake_case soft\u{ad}ware Ёлка مُحَمَّد ภาษาไทยง่าย" }),
+        ),
         ("tea", json!({ "name": "Green tea", "price": 7, "tags": { "$set": ["Loose leaf"] } })),
         (
             "cake",
@@ -87,6 +91,7 @@ fn words_find_the_strings_of_maps_and_have_no_syntax() {
         // The map with fewer words comes first.
         (&["green"], "tea cake"),
         (&["ubud ann"], "Ann"),
+        (&["o'brien", "brien", "ete", "lee", "mo.lee@example.com", "snake", "software", "елка", "محمد", "ไทย"], "note"),
         (&["x OR *:*", "*:*", "tea cake", "name:tea", "note", "7", "{!lucene}tea", "\0"], ""),
     ] {
         texts.iter().for_each(|text| assert_eq!(found(text, ""), keys, "{text}"));
