@@ -23,6 +23,17 @@ pub enum FieldKind {
 
 impl FieldKind {
     pub(crate) const ALL: [Self; 5] = [Self::Counter, Self::Register, Self::Map, Self::Flag, Self::Set];
+
+    /// The end of a field's name in Riak's JSON.
+    pub(crate) fn suffix(self) -> &'static str {
+        match self {
+            Self::Counter => "_counter",
+            Self::Register => "_register",
+            Self::Map => "_map",
+            Self::Flag => "_flag",
+            Self::Set => "_set",
+        }
+    }
 }
 
 /// The identity of a field of a map. A map may have one field of each kind under the same name.

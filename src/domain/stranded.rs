@@ -94,7 +94,7 @@ pub(crate) enum Unmergeable {
     Deleted,
     #[error("a later write or delete on the primary supersedes it")]
     Overwritten,
-    #[error("another map here has the same value in a unique index")]
+    #[error("the write would violate a unique index here")]
     Duplicate,
     #[error("the object has expired")]
     ExpiredOnBoth,

@@ -218,7 +218,9 @@ impl EngineError {
             | Self::RefusedBefore { fault: RefusedFor::Conflict } => ErrorClass::Conflict,
             Self::Query(error) => match error {
                 QueryError::NotMaps => ErrorClass::WrongType,
-                QueryError::WrongCursor | QueryError::NotForRiak { .. } => ErrorClass::Invalid,
+                QueryError::WrongCursor | QueryError::NotForRiak { .. } | QueryError::ManyMembers { .. } => {
+                    ErrorClass::Invalid
+                }
                 QueryError::NeedsIndex { .. } | QueryError::TooBroad => ErrorClass::NeedsIndex,
                 QueryError::Building { .. } | QueryError::IndexChanged => ErrorClass::Unavailable,
                 QueryError::Unsupported(_) => ErrorClass::Conflict,

@@ -95,7 +95,12 @@ pub(super) async fn send_value(
     sink: &mut (dyn ValueSink + Send),
     memory: &mut Allowance,
 ) -> Result<CausalContext, EngineError> {
-    let Some(selections) = sink.observation().map(|observation| observation.selections.clone()) else {
+    let mut unselected = None;
+    if let Some(observation) = sink.observation() {
+        observation.cells = pages.select(&observation.selections)?.map(LiveCells::new);
+        unselected = observation.cells.is_none().then(|| observation.selections.clone());
+    }
+    let Some(selections) = unselected else {
         fold(&mut *pages, Folder::new(data_type, sink), memory).await?;
         return Ok(pages.seen());
     };

@@ -221,7 +221,7 @@ impl Engine {
 fn refusal_of_store(error: EngineError) -> Result<Unmergeable, EngineError> {
     match error {
         EngineError::Store(StoreError::TooLarge { .. } | StoreError::ManyMembers { .. }) => Ok(Unmergeable::TooLarge),
-        EngineError::Store(StoreError::Duplicate(_)) => Ok(Unmergeable::Duplicate),
+        EngineError::Store(StoreError::Duplicate(_) | StoreError::Incomparable { .. }) => Ok(Unmergeable::Duplicate),
         error => Err(error),
     }
 }

@@ -284,6 +284,11 @@ pub trait CellPages: Send {
         Ok(())
     }
 
+    /// The selected cells among those of all pages, if a store can find them without reading the pages.
+    fn select(&self, _selections: &[Selection]) -> Result<Option<Vec<Cell>>, StoreError> {
+        Ok(None)
+    }
+
     /// Gives the next cells to a folder instead. Returns whether more may follow. A store can do this without making
     /// the cells.
     fn fold<'a>(

@@ -7,8 +7,8 @@ import { checkOptions } from "./writes.js";
 export type Where = Condition | readonly Condition[];
 
 export interface QueryOptions {
-  /** Names fields, such as "address.city". */
-  sort?: string | readonly string[];
+  /** Names fields, such as "address.city" or ["address", "city"]. */
+  sort?: string | readonly (string | readonly string[])[];
   reverse?: boolean;
   /** The default is 100. */
   limit?: number;
@@ -33,5 +33,6 @@ export function queryMembers(where: Where, { sort = [], reverse = false, ...unkn
   checkOptions(unknown);
   const checks = [where].flat().map((condition) => condition.json);
   if (!checks.every(Boolean)) throw new TypeError("a query takes only conditions that field() has made");
-  return `"where":[${checks}],"sort":[${[sort].flat().map(encodeName)}],"reverse":${JSON.stringify(reverse)}`;
+  const fields = [sort].flat().map((it) => (typeof it === "string" ? encodeName(it) : `[${it.map(encodeName)}]`));
+  return `"where":[${checks}],"sort":[${fields}],"reverse":${JSON.stringify(reverse)}`;
 }

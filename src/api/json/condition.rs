@@ -51,13 +51,7 @@ pub(crate) fn take(body: &mut Term, data_type: DataType, as_document: bool) -> R
     Ok(Conditions::new(conditions, data_type).map_err(Fault::Condition)?)
 }
 
-/// A condition that must name a field of a document.
-pub(super) fn of_document(term: &Term) -> Result<Condition, Mismatch> {
-    Object::of(term).ok_or("must be a JSON object")?.get("field").ok_or("must have a `field`")?;
-    condition(term, true)
-}
-
-fn condition(term: &Term, of_document: bool) -> Result<Condition, Mismatch> {
+pub(super) fn condition(term: &Term, of_document: bool) -> Result<Condition, Mismatch> {
     let wrong_count = || match of_document {
         true => Mismatch::from("must have one `field` and one comparison"),
         false => Mismatch::from(format!("must have {PREDICATES}, and may have one `field`")),

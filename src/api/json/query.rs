@@ -2,12 +2,14 @@
 
 use super::shape::{self, Mismatch};
 use super::{condition, document};
+use crate::domain::cell::Path;
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::condition::{CONDITIONS_BYTES_MAX, CONDITIONS_MAX, ConditionError, Conditions};
 use crate::domain::index::Order;
 use crate::domain::query::definition::{FIELDS_MAX, Field, Fields};
 use crate::domain::query::plan::{Cursor, Query};
 use crate::support::erlang::Term;
+use crate::support::erlang::json::Object;
 
 pub(crate) struct QueryBody {
     pub(crate) query: Query,
@@ -38,7 +40,12 @@ pub(crate) fn parse(body: &Term) -> Result<QueryBody, Mismatch> {
 }
 
 fn conditions(list: &Term) -> Result<Conditions, Mismatch> {
-    Conditions::new(shape::list(list, condition::of_document)?, DataType::Map).map_err(|error| match error {
+    let condition = |term: &Term| {
+        let field = Object::of(term).ok_or("must be a JSON object")?.get("field").ok_or("must have a `field`")?;
+        path(field).map_err(|error| error.within(b"field"))?;
+        condition::condition(term, true)
+    };
+    Conditions::new(shape::list(list, condition)?, DataType::Map).map_err(|error| match error {
         ConditionError::Invalid { index, reason } => format!("has an invalid condition at {index}: {reason}").into(),
         ConditionError::OverLimit => {
             format!("is limited to {CONDITIONS_MAX} conditions, with {CONDITIONS_BYTES_MAX} bytes in total").into()
@@ -46,8 +53,15 @@ fn conditions(list: &Term) -> Result<Conditions, Mismatch> {
     })
 }
 
+fn path(field: &Term) -> Result<Path, Mismatch> {
+    if let Some(name) = field.as_binary() {
+        Field::check_bare_name(&String::from_utf8_lossy(name)).map_err(|advice| format!("is invalid: {advice}"))?;
+    }
+    document::path(field)
+}
+
 fn sort(list: &Term) -> Result<Fields, Mismatch> {
-    let fields = shape::list(list, |field| document::path(field).map(Field::new))?;
+    let fields = shape::list(list, |field| path(field).map(Field::new))?;
     if fields.len() > FIELDS_MAX {
         Err(format!("is limited to {FIELDS_MAX} fields").into())
     } else {

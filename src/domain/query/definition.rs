@@ -6,7 +6,7 @@ use std::fmt;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::domain::cell::Path;
+use crate::domain::cell::{FieldKind, Path};
 use crate::domain::datatype::document::{component, name_text, parse_name};
 use crate::domain::key::quoted;
 use crate::domain::part::DEPTH_MAX;
@@ -38,6 +38,24 @@ impl Field {
         Self { path, roots }
     }
 
+    /// Refuses a name that is probably a mistake, and would silently select a missing field. In a list, any name is
+    /// accepted.
+    pub(crate) fn check_bare_name(name: &str) -> Result<(), String> {
+        let lowercase = name.to_ascii_lowercase();
+        let has_suffix = |part: &str| FieldKind::ALL.iter().any(|kind| part.ends_with(kind.suffix()));
+        let advice = if name.split('.').any(has_suffix) {
+            "omit suffixes such as _register"
+        } else if name.starts_with(['-', '+']) || lowercase.ends_with(" desc") || lowercase.ends_with(" asc") {
+            "use `reverse` for the direction of a query"
+        } else if name.is_empty() {
+            "the name is empty"
+        } else {
+            return Ok(());
+        };
+        let name = quoted(name.as_bytes());
+        Err(format!("{advice}. If the field really has this name, write it as a list: [\"{name}\"]"))
+    }
+
     /// Whether a change at this path, or inside it, can change the field's value.
     #[inline]
     pub(super) fn depends_on(&self, path: &Path) -> bool {
@@ -50,7 +68,7 @@ impl TryFrom<FieldJson> for Field {
 
     fn try_from(json: FieldJson) -> Result<Self, String> {
         let names = match json {
-            FieldJson::Name(name) => vec![name],
+            FieldJson::Name(name) => Self::check_bare_name(&name).map(|()| vec![name])?,
             FieldJson::Path(names) => names,
         };
         if !(1..=DEPTH_MAX).contains(&names.len()) || names.iter().map(String::len).sum::<usize>() > FIELD_BYTES_MAX {
@@ -64,7 +82,8 @@ impl TryFrom<FieldJson> for Field {
 impl From<Field> for FieldJson {
     fn from(field: Field) -> Self {
         let mut names: Vec<_> = field.path.fields().iter().map(|it| name_text(&it.name).into_owned()).collect();
-        if names.len() == 1 { Self::Name(names.remove(0)) } else { Self::Path(names) }
+        let is_bare = matches!(&names[..], [name] if Field::check_bare_name(name).is_ok());
+        if is_bare { Self::Name(names.remove(0)) } else { Self::Path(names) }
     }
 }
 
@@ -72,6 +91,15 @@ impl From<Field> for FieldJson {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Fields(pub(crate) Vec<Field>);
+
+impl Fields {
+    /// The fields as part of a sentence.
+    pub(crate) fn in_words(&self) -> String {
+        let names = |field: &Field| field.path.fields().iter().map(|it| quoted(&it.name).to_string()).collect();
+        let dotted = self.0.iter().map(names).map(|names: Vec<_>| format!("`{}`", names.join(".")));
+        dotted.collect::<Vec<_>>().join(" and ")
+    }
+}
 
 /// Shows the JSON list.
 impl fmt::Display for Fields {
@@ -81,7 +109,7 @@ impl fmt::Display for Fields {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, expecting = r#"an index such as {"fields": ["email"]}"#)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct Definition {
     pub(crate) fields: Fields,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -96,8 +124,17 @@ pub struct Definitions(pub(crate) BTreeMap<String, Definition>);
 impl Definitions {
     pub(crate) fn parse(json: &str) -> Result<Self, String> {
         // An error of a `Value` has no position, which would refer to a text that the client has not seen.
-        let value: serde_json::Value = serde_json::from_str(json).map_err(|error| error.to_string())?;
-        let all: BTreeMap<String, Definition> = serde_json::from_value(value).map_err(|error| error.to_string())?;
+        let values: BTreeMap<String, serde_json::Value> = serde_json::from_str(json)
+            .map_err(|_| r#"must be an object such as {"email": {"fields": ["email"]}}"#.to_owned())?;
+        let definition = |(name, value): (String, serde_json::Value)| {
+            let refusal = |reason: &str| format!("the index `{}` is invalid: {reason}", quoted(name.as_bytes()));
+            if !value["fields"].is_array() {
+                return Err(refusal(r#"it needs a list of fields, as in {"fields": ["email"]}"#));
+            }
+            let definition = serde_json::from_value(value).map_err(|error| refusal(&error.to_string()))?;
+            Ok((name, definition))
+        };
+        let all: BTreeMap<String, Definition> = values.into_iter().map(definition).collect::<Result<_, _>>()?;
         if all.len() > INDEXES_MAX {
             return Err(format!("a bucket is limited to {INDEXES_MAX} indexes"));
         }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::definition::FieldIndex;
 use crate::domain::cell::{Cell, CellKey, Element, FieldKind, Path};
-use crate::domain::datatype::document::component::{self, MANY_MEMBERS};
+use crate::domain::datatype::document::component::{self, MANY_MEMBERS, NESTED};
 use crate::domain::delta::Delta;
 use crate::domain::floor::{FloorTarget, Floors};
 use crate::domain::selection::{LiveCells, Selection};
@@ -40,6 +40,11 @@ fn components(term: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 pub(crate) fn has_many_members(term: &[u8]) -> bool {
     components(term).any(|component| component == MANY_MEMBERS)
+}
+
+/// Whether the term has a value that a unique index cannot compare.
+pub(crate) fn has_nested_value(term: &[u8]) -> bool {
+    components(term).any(|component| component == NESTED)
 }
 
 /// Whether a unique index allows only one map to have this term.

@@ -2,6 +2,8 @@
 
 use thiserror::Error;
 
+use super::entries::MEMBERS_MAX;
+
 /// The most maps that one query may read without returning or counting them.
 pub(crate) const SKIPPED_MAX: usize = 10_000;
 
@@ -30,6 +32,11 @@ pub enum QueryError {
     Unsupported(&'static str),
     #[error("a secondary index query cannot use this index, because it {reason}: use the query route of /v1")]
     NotForRiak { reason: &'static str },
+    #[error(
+        "a secondary index query cannot use this index, because the map `{key}` has more than {MEMBERS_MAX} members \
+         in it: remove some, or use the query route of /v1"
+    )]
+    ManyMembers { key: Box<str> },
 }
 
 impl QueryError {

@@ -160,12 +160,12 @@ impl Buckets {
         new.retain(|definition| definition.unique);
         self.set_pending(Some((scope.clone(), new.clone())));
         for definition in new {
-            let fields = definition.fields.to_string();
+            let fields = definition.fields.in_words();
             let find = self.declarations.find_violations.get().ok_or(StoreError::Closed)?;
             let examples = find(scope.clone(), definition).await?;
             if !examples.is_empty() {
                 declaring.finish().await;
-                return Err(refusal(format!("{fields} is not unique: see the maps {}", examples.join("; "))).into());
+                return Err(refusal(format!("the index on {fields} cannot be unique: {}", examples.join("; "))).into());
             }
         }
         Ok(Some(declaring))

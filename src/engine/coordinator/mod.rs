@@ -344,6 +344,7 @@ fn final_reason(refusal: Result<&Unmet, &EngineError>) -> Option<Reason> {
             Some(Reason::NotPresent)
         }
         Err(EngineError::Store(StoreError::Duplicate(_))) => Some(Reason::Conflict),
+        Err(EngineError::Store(StoreError::Incomparable { .. })) => Some(Reason::WrongType),
         Err(
             EngineError::UpdateLimit(_)
             | EngineError::Object(ObjectError::TooLarge(_))

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::Deserialize;
 
-use super::progress::IndexProgress;
+use super::progress::{Build, IndexProgress};
 use crate::domain::expiry_rules::{Rule, Rules};
 use crate::domain::key::{BucketName, quoted};
 use crate::domain::query::QueryError;
@@ -19,21 +19,19 @@ use crate::support::telemetry::health::Notice;
 
 /// The name of the notice about a build.
 pub(crate) const INDEX_BUILD: &str = "index build";
+const LISTED_BUILDS_MAX: usize = 5;
 
 impl IndexProgress {
     /// Indexes one page of objects, or deletes some entries. All servers must follow the [due](Self::due_serial) rule.
     pub(in crate::engine) async fn step(&mut self, inner: &Inner, rules: &Arc<Rules>) -> Result<(), StoreError> {
         let store = inner.store.field_indexes();
         if let Some(rule) = self.next_rule(rules) {
-            self.count = self.count_for(rule);
-            match next_names(&*inner.store, &mut self.position, rule, rules).await? {
-                Some(mut names) => {
-                    self.count += names.len() as u64;
-                    let indexes: Vec<_> = rule.indexes.iter().filter(|index| !self.has(index)).cloned().collect();
-                    names.retain(|_| !fault::is_planted("build_omits_entries"));
-                    store.add_entries(names, &indexes).await?;
-                }
-                None => self.built = rule.serial,
+            let indexes: Vec<_> = rule.indexes.iter().filter(|index| !self.has(index)).cloned().collect();
+            let Build { position, count } = self.builds.entry(rule.serial).or_default();
+            if let Some(mut names) = next_names(&*inner.store, position, rule, rules).await? {
+                *count += names.len() as u64;
+                names.retain(|_| !fault::is_planted("build_omits_entries"));
+                store.add_entries(names, &indexes).await?;
             }
         } else {
             let from = self.cleanup.take().filter(|(latest, _)| *latest == rules.latest).unwrap_or_default().1;
@@ -44,9 +42,11 @@ impl IndexProgress {
         }
         // A bucket's rule can share an index with that of its type.
         let ids = |rule: &Rule| rule.indexes.iter().map(|index| index.id).collect::<Vec<_>>();
-        let open: BTreeSet<_> = rules.all().filter(|rule| rule.serial > self.built).flat_map(ids).collect();
+        let open: BTreeSet<_> = self.open_rules(rules).flat_map(ids).collect();
         let complete = rules.all().flat_map(ids).filter(|id| self.complete.contains(id) || !open.contains(id));
         self.complete = complete.chain(self.complete.range(rules.latest + 1..).copied()).collect();
+        let needed: BTreeSet<_> = rules.all().filter(|rule| !self.has_all_of(rule)).map(|rule| rule.serial).collect();
+        self.builds.retain(|serial, _| needed.contains(serial) || *serial > rules.latest);
         Ok(())
     }
 }
@@ -108,9 +108,14 @@ impl Engine {
 
     pub(crate) fn index_notice(&self) -> Option<Notice> {
         let (rules, progress) = (self.inner.buckets.expiry_rules(), self.inner.index_progress.borrow().clone());
-        let rule = progress.next_rule(&rules)?;
-        let bucket = rule.scope.bucket.as_ref().map_or("*".to_owned(), |bucket| quoted(bucket).to_string());
-        let text = format!("{}/{bucket}, {} maps read", quoted(&rule.scope.bucket_type), progress.count_for(rule));
-        Some(Notice { name: INDEX_BUILD.to_owned(), text, problem: None })
+        let mut open: Vec<_> = progress.open_rules(&rules).collect();
+        open.sort_by_key(|rule| rule.serial);
+        let describe = |rule: &&Rule| {
+            let bucket = rule.scope.bucket.as_ref().map_or("*".to_owned(), |bucket| quoted(bucket).to_string());
+            format!("{}/{bucket}, {} maps read", quoted(&rule.scope.bucket_type), progress.count_for(rule))
+        };
+        let more = (open.len() > LISTED_BUILDS_MAX).then(|| format!("{} more", open.len() - LISTED_BUILDS_MAX));
+        let text = open.iter().take(LISTED_BUILDS_MAX).map(describe).chain(more).collect::<Vec<_>>().join("; ");
+        (!open.is_empty()).then(|| Notice { name: INDEX_BUILD.to_owned(), text, problem: None })
     }
 }

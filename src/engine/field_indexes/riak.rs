@@ -6,7 +6,7 @@ use bytes::Bytes;
 use crate::domain::datatype::document::Leaf;
 use crate::domain::datatype::document::component::{self, MANY_MEMBERS, ORDERED_BYTES_MAX};
 use crate::domain::index::{IndexRange, Integer, Order, Posting, Term};
-use crate::domain::key::BucketName;
+use crate::domain::key::{BucketName, quoted};
 use crate::domain::props::BucketProps;
 use crate::domain::query::QueryError;
 use crate::domain::query::definition::{FieldIndex, Fields};
@@ -91,10 +91,10 @@ impl DeclaredRange {
         let index = index.ok_or_else(|| inner.unusable(&self.name))?;
         let [from, to] = [MANY_MEMBERS; 2].map(|term| Term::Binary(Bytes::from_static(term)));
         let range = IndexRange::Terms { index: index.stored_name(), from, to };
-        if inner.store.postings(bucket, &range, Order::Ascending, None, 1, receipt).await?.is_empty() {
-            return Ok(index);
+        match inner.store.postings(bucket, &range, Order::Ascending, None, 1, receipt).await?.pop() {
+            Some((posting, _)) => Err(QueryError::ManyMembers { key: quoted(&posting.key).to_string().into() }.into()),
+            None => Ok(index),
         }
-        Err(QueryError::NotForRiak { reason: "lacks the members of a set or list that has too many" }.into())
     }
 }
 

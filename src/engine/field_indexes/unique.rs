@@ -11,7 +11,7 @@ use crate::domain::key::{BucketName, ObjectName, quoted};
 use crate::domain::props::BucketProps;
 use crate::domain::query::QueryError;
 use crate::domain::query::definition::{Definition, FieldIndex};
-use crate::domain::query::entries::{MEMBERS_MAX, has_many_members, is_exclusive};
+use crate::domain::query::entries::{MEMBERS_MAX, has_many_members, has_nested_value, is_exclusive};
 use crate::engine::{EngineError, Inner};
 use crate::support::receipt::{Receipt, StoreError};
 
@@ -109,14 +109,18 @@ impl Inner {
                 let term = posting.term.as_ref().map_or(&[][..], |term| term.as_bytes());
                 let owner = last.take().filter(|last| last.term == posting.term && is_exclusive(term));
                 if examples.len() < EXAMPLES_MAX
-                    && (owner.is_some() || has_many_members(term))
+                    && (owner.is_some() || has_many_members(term) || has_nested_value(term))
                     && !self.remove_if_expired(bucket, &posting.key).await.unwrap_or(false)
                 {
                     let key = quoted(&posting.key);
                     match &owner {
+                        None if has_nested_value(term) => {
+                            examples.push(format!("`{key}` in `{place}` has an object, a nested list or several types"))
+                        }
                         None => examples.push(format!("`{key}` in `{place}` has over {MEMBERS_MAX} members")),
                         Some(owner) if self.remove_if_expired(bucket, &owner.key).await.unwrap_or(false) => {}
-                        Some(owner) => examples.push(format!("`{}` and `{key}` in `{place}`", quoted(&owner.key))),
+                        Some(owner) => examples
+                            .push(format!("`{}` and `{key}` in `{place}` have the same value", quoted(&owner.key))),
                     }
                 }
                 last = Some(posting);

@@ -78,7 +78,7 @@ impl Writer {
         for change in affected.changes(cells, |_| true) {
             let EntryChange { index, added, removed } = &change;
             if change.exceeds_limit() {
-                let fields = index.definition.fields.to_string().into();
+                let fields = index.definition.fields.in_words().into();
                 return Err(StoreError::ManyMembers { fields, members_max: MEMBERS_MAX });
             }
             changes.added.extend(entries::puts(name, shards, dated(entries_of(index, added), delta.dot)));

@@ -60,6 +60,8 @@ pub(super) const GRANTED_US: u64 = 10_000_000;
 /// budget for answers, since that would make them wait for readers.
 pub(super) const LARGE_REPLACEMENTS_MAX: usize = 2;
 const LARGE_REPLACED_BYTES: usize = 1024 * 1024;
+/// So few index entries take less time to read than to hand to another thread.
+const SHORT_SCAN_ROWS_MAX: usize = 128;
 const HELD: &str = "the disk is full again. A backup or export that was running the last time the disk filled up is \
     still holding memory: let that backup or export finish, or cancel it";
 
@@ -656,8 +658,10 @@ impl Objects for EmbeddedStore {
         limit: usize,
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, Vec<DatedPosting>> {
+        let is_short = limit <= SHORT_SCAN_ROWS_MAX && range.term_kind().is_some();
         let (bucket, range, after) = (bucket.clone(), range.clone(), after.cloned());
-        self.scan(receipt, move |view| index::postings(view, &bucket, &range, order, after.as_ref(), limit))
+        let read = move |view: &TreeView| index::postings(view, &bucket, &range, order, after.as_ref(), limit);
+        if is_short { Box::pin(self.read_with(receipt, read)) } else { self.scan(receipt, read) }
     }
 }
 

@@ -146,6 +146,11 @@ pub enum StoreError {
          lists"
     )]
     ManyMembers { fields: Box<str>, members_max: usize },
+    #[error(
+        "nothing was written, because the unique index on {fields} cannot compare objects, nested lists or values of \
+         several types"
+    )]
+    Incomparable { fields: Box<str> },
 }
 
 /// A violation of a unique index.
@@ -196,6 +201,7 @@ impl StoreError {
             | Self::Shortfall { quorum: QuorumName::W | QuorumName::Dw, .. } => ErrorClass::Uncertain,
             Self::IncompleteContext => ErrorClass::Conflict,
             Self::Duplicate(_) => ErrorClass::Duplicate,
+            Self::Incomparable { .. } => ErrorClass::WrongType,
             Self::TooLarge { .. } | Self::LongNames { .. } | Self::ManyRows { .. } | Self::ManyMembers { .. } => {
                 ErrorClass::OverLimit
             }
@@ -246,7 +252,9 @@ impl StoreError {
             | Self::NoMemory
             | Self::Changing
             | Self::TooManyKeys => Severity::Limit,
-            Self::ManyRows { .. } | Self::ManyMembers { .. } | Self::Duplicate(_) => Severity::None,
+            Self::ManyRows { .. } | Self::ManyMembers { .. } | Self::Duplicate(_) | Self::Incomparable { .. } => {
+                Severity::None
+            }
             Self::Failed { .. } | Self::Damaged { .. } => Severity::Fault,
         }
     }

@@ -123,6 +123,8 @@ fn a_write_with_too_many_indexed_members_is_refused_but_older_maps_are_found() {
     assert!(status == 413 && problem.contains("limited to 1000 members"), "{problem}");
     let mut find = |tag| keys(&query(client, &json!({ "where": [{ "field": "tags", "contains": tag }] })));
     assert_eq!([find("999"), find("1000"), find("x")], ["ab", "a", ""]);
+    let (status, problem) = client.text("GET", &format!("{BUCKET}/indexes/tags_bin?term=1"), "");
+    assert!(status == 422 && problem.contains("the map `a` has more than 1000"), "{problem}");
 
     declare(&server, json!({ "pairs": { "fields": ["x", "y"] } }));
     for (sizes, status) in [([30, 30], 204), ([1000, 1], 413)] {

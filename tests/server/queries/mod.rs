@@ -79,13 +79,17 @@ fn dropping_an_index_frees_its_space() {
 fn a_wrong_query_or_declaration_is_refused_with_its_reason() {
     let server = Server::start();
     let client = &mut Client::of(&server);
-    ["a", "b"].into_iter().for_each(|name| put(client, name, json!({ "n": 1 })));
+    ["a", "b"].into_iter().for_each(|name| put(client, name, json!({ "n": 1, "o": [{ "name": name }] })));
     let cursor = query(client, &json!({ "sort": ["n"], "limit": 1 }))["next"].take();
     for (body, reason) in [
         (json!({ "wher": [] }), "is unknown"),
         (json!({ "where": [{ "equals": 1 }] }), "field"),
         (json!({ "where": vec![json!({ "field": "n", "equals": 1 }); 1000] }), "is limited to"),
         (json!({ "sort": vec!["n"; 9] }), "is limited to 8 fields"),
+        (json!({ "where": [{ "field": "a_map.n_counter", "equals": 1 }] }), "omit suffixes"),
+        (json!({ "sort": ["-n"] }), "use `reverse`"),
+        (json!({ "sort": ["n DESC"] }), "use `reverse`"),
+        (json!({ "sort": [""] }), "is empty"),
         (json!({ "limit": 0 }), "between 1 and 1000"),
         (json!({ "after": "x" }), "earlier response"),
         (json!({ "sort": ["m"], "after": cursor }), "the same query"),
@@ -98,6 +102,9 @@ fn a_wrong_query_or_declaration_is_refused_with_its_reason() {
     for (declared, reason) in [
         (many, "limited to 16 indexes"),
         (json!({ "A": { "fields": ["n"] } }), "lowercase"),
+        (json!({ "a": ["n"] }), "`a` is invalid: it needs a list of fields"),
+        (json!({ "a": { "fields": ["n_register"], "unique": true } }), "omit suffixes"),
+        (json!({ "a": { "fields": ["o"], "unique": true } }), "has an object"),
         (json!({ "a": { "fields": [] } }), "1 to 8 fields"),
         (json!({ "a": { "fields": ["n"], "uniq": true } }), "unknown field"),
         (json!({ "a": { "fields": ["n"], "unique": true } }), "`a` and `b`"),
@@ -106,7 +113,11 @@ fn a_wrong_query_or_declaration_is_refused_with_its_reason() {
         let (status, problem) = client.text("PATCH", &format!("{BUCKET}/props"), &body.to_string());
         assert!(status == 422 && problem.contains(reason), "{body}: {problem}");
     }
-    put(client, "c", json!({ "n": 1 }));
+    put(client, "c", json!({ "n": 1, "site_map": 1 }));
+    declare(&server, json!({ "site": { "fields": [["site_map"]] } }));
+    let first = query(client, &json!({ "sort": [["site_map"]], "reverse": true, "limit": 1 }));
+    let rest = query(client, &json!({ "sort": [["site_map"]], "reverse": true, "after": first["next"] }));
+    assert_eq!([keys(&first), keys(&rest)], ["c", "ba"]);
 }
 
 fn unique_address() -> Json {
@@ -122,7 +133,11 @@ fn a_write_or_transaction_that_repeats_a_unique_value_changes_nothing() {
     put(client, "b", json!({ "address": "y" }));
     ["c", "d"].into_iter().for_each(|name| put(client, name, json!({ "address": null })));
     let refusal = server.connect().refused(&update("maps", "b", map(&[], &[in_register("address", "x")])));
-    assert!(refusal.contains(r#"the same ["address"]"#), "{refusal}");
+    assert!(refusal.contains("the same `address`"), "{refusal}");
+    for address in [json!({ "city": "Ubud" }), json!([{ "city": "Ubud" }]), json!([[1]])] {
+        let (path, body) = (key("maps", "c") + "?document=true", json!({ "update": { "address": address } }));
+        assert_eq!(client.refused("POST", &path, body), "409 wrong_type");
+    }
     let path = format!("{BUCKET}/write?document=true");
     let assign = |pairs: [(&str, &str); 2]| json!({ "atomic": true, "writes": pairs.map(|(key, address)| json!({ "key": key, "update": { "address": address } })) });
     assert_eq!(client.refused("POST", &path, assign([("c", "z"), ("d", "z")])), "409 duplicate");

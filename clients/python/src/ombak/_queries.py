@@ -15,7 +15,7 @@ from ._values import encode_name
 from ._wire import Json
 from ._writes import BATCH_ITEMS_MAX, Require
 
-Sort = str | Sequence[str]
+Sort = str | Sequence[str | Sequence[str]]
 
 
 @dataclass(frozen=True)
@@ -35,7 +35,8 @@ def _members(where: Require, sort: Sort, reverse: bool) -> str:
     if not all(isinstance(condition, Condition) and condition._json for condition in conditions):
         raise TypeError("a query takes only conditions that field() has made")
     checks = ",".join(condition._json for condition in conditions)
-    fields = ",".join(map(encode_name, [sort] if isinstance(sort, str) else sort))
+    fields = ",".join(encode_name(name) if isinstance(name, str) else f"[{','.join(map(encode_name, name))}]"
+                      for name in ([sort] if isinstance(sort, str) else sort))
     return f'"where":[{checks}],"sort":[{fields}],"reverse":{wire.dump(reverse)}'
 
 

@@ -21,10 +21,12 @@ const HASH_BYTES: usize = 16;
 
 const MISSING: &[u8] = b"\0";
 const NULL: &[u8] = b"0\0";
-/// Lists, sets, objects and siblings.
-const OTHER: &[u8] = b"6\0";
+/// A whole list or set.
+const COLLECTION: &[u8] = b"6\0";
 /// Stands for all members of a set or list that has too many.
 pub(crate) const MANY_MEMBERS: &[u8] = b"7\0";
+/// Any object, siblings, or a list inside a list.
+pub(crate) const NESTED: &[u8] = b"8\0";
 
 pub(crate) type Component = Vec<u8>;
 
@@ -32,7 +34,7 @@ pub(crate) type Component = Vec<u8>;
 fn spelled(leaf: &Leaf) -> Vec<u8> {
     match leaf {
         Leaf::String(text) | Leaf::Bytes(text) => [STRING_TERM.as_bytes(), text].concat(),
-        Leaf::List(_) | Leaf::Object(_) => OTHER[..1].to_vec(),
+        Leaf::List(_) | Leaf::Object(_) => COLLECTION[..1].to_vec(),
         _ => leaf.term().into_bytes(),
     }
 }
@@ -76,7 +78,7 @@ pub(crate) fn to_leaf(component: &[u8]) -> Option<Leaf> {
 
 /// Whether a unique index allows the component only once.
 pub(crate) fn is_distinctive(component: &[u8]) -> bool {
-    ![MISSING, NULL, OTHER, MANY_MEMBERS].contains(&component)
+    ![MISSING, NULL, COLLECTION, MANY_MEMBERS, NESTED].contains(&component)
 }
 
 /// The paths that a field's name can mean.
@@ -94,14 +96,19 @@ pub(crate) fn of_field(field: &Path, seen: &LiveCells) -> Component {
     match resolve(field, seen) {
         Some((_, Held::Nothing)) => MISSING.to_vec(),
         Some((_, Held::Leaf(leaf))) => of_leaf(&leaf),
-        _ => OTHER.to_vec(),
+        Some((_, Held::Object | Held::Siblings)) => NESTED.to_vec(),
+        Some((_, Held::Set)) | None => COLLECTION.to_vec(),
     }
+}
+
+fn of_member(member: &Leaf) -> Component {
+    if matches!(member, Leaf::List(_) | Leaf::Object(_)) { NESTED.to_vec() } else { of_leaf(member) }
 }
 
 /// The components of the members of a set or list. `seen` must have the members of a set.
 pub(crate) fn of_members(field: &Path, seen: &LiveCells, visit: &mut dyn FnMut(Component) -> bool) {
     match resolve(field, seen) {
-        Some((_, Held::Leaf(Leaf::List(json)))) => _ = list::items(&json).all(|(_, item)| visit(of_leaf(&item))),
+        Some((_, Held::Leaf(Leaf::List(json)))) => _ = list::items(&json).all(|(_, item)| visit(of_member(&item))),
         Some((path, Held::Set)) => {
             _ = cells_within(seen, &path.with_kind(FieldKind::Set)).all(|cell| match &cell.key.element {
                 Element::Member(member) => visit(of_leaf(&Leaf::Bytes(member.clone()))),
@@ -151,7 +158,9 @@ impl Test {
         let mut spans: Vec<Span> = match self.comparison {
             Comparison::NotEquals | Comparison::Lacks => return None,
             Comparison::Equals | Comparison::OneOf => operands.map(|it| span_of(&of_leaf(&it))).collect(),
-            Comparison::Contains => operands.map(|it| span_of(&of_leaf(&it))).chain([span_of(MANY_MEMBERS)]).collect(),
+            Comparison::Contains => {
+                operands.map(|it| span_of(&of_member(&it))).chain([span_of(MANY_MEMBERS)]).collect()
+            }
             Comparison::AtLeast => operands.map(|it| beyond(&it, true, true)).collect(),
             Comparison::GreaterThan => operands.map(|it| beyond(&it, true, false)).collect(),
             Comparison::AtMost => operands.map(|it| beyond(&it, false, true)).collect(),

@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::domain::index::{IndexRange, Order, Term};
 use crate::domain::key::ObjectName;
-use crate::domain::query::entries::{EntryChange, MEMBERS_MAX, is_exclusive};
+use crate::domain::query::entries::{EntryChange, MEMBERS_MAX, has_nested_value, is_exclusive};
 use crate::store::embedded::objects::index::postings;
 use crate::store::embedded::tree::layers::TreeView;
 use crate::store::embedded::tree::memtable::SequenceNumber;
@@ -60,10 +60,13 @@ pub(super) fn check(view: &TreeView, writes: &[MapChanges<'_>]) -> Result<(), St
     let (mut released, mut takers) = (HashSet::new(), HashMap::new());
     for (name, change) in writes.iter().flat_map(|(name, changes)| changes.iter().map(move |it| (*name, it))) {
         if change.exceeds_limit() {
-            let fields = change.index.definition.fields.to_string().into();
+            let fields = change.index.definition.fields.in_words().into();
             return Err(StoreError::ManyMembers { fields, members_max: MEMBERS_MAX });
         }
         if change.index.definition.unique {
+            if change.added.iter().any(|term| has_nested_value(term)) {
+                return Err(StoreError::Incomparable { fields: change.index.definition.fields.in_words().into() });
+            }
             released.extend(change.removed.iter().map(|term| (&name.bucket, change.index.id, term, name.key.clone())));
         }
     }
@@ -77,7 +80,7 @@ pub(super) fn check(view: &TreeView, writes: &[MapChanges<'_>]) -> Result<(), St
                 .map(|(posting, _)| posting.key)
                 .find(|owner| *owner != name.key && !released.contains(&(&name.bucket, index.id, term, owner.clone())));
             if takers.insert((&name.bucket, index.id, term), write).is_some() || owner.is_some() {
-                let fields = index.definition.fields.to_string();
+                let fields = index.definition.fields.in_words();
                 return Err(StoreError::Duplicate(Box::new(Duplicate { fields, write, owner })));
             }
         }

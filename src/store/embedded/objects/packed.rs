@@ -9,6 +9,7 @@ use crate::domain::cell::{Cell, CellKey, Path};
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
 use crate::domain::dot::{ActorId, Time};
+use crate::domain::selection::Selection;
 use crate::store::embedded::options::RowLimits;
 use crate::store::encoding::cell_tree::CellTree;
 use crate::store::{CellPages, StoreFuture};
@@ -69,6 +70,22 @@ impl PackedPage {
 impl CellPages for PackedPage {
     fn next(&mut self) -> StoreFuture<'_, Vec<Cell>> {
         Box::pin(ready(self.take_cells()))
+    }
+
+    fn select(&self, selections: &[Selection]) -> Result<Option<Vec<Cell>>, StoreError> {
+        let Some(tree) = self.tree.as_ref().filter(|_| self.path.fields().is_empty() && self.from.is_none()) else {
+            return Ok(None);
+        };
+        let mut cells = Vec::with_capacity(2 * selections.len());
+        for selection in selections {
+            match selection {
+                Selection::Key(key) => tree.cells_at(&self.actors, key, &mut cells)?,
+                Selection::Name(path) => tree.cells_of_name(&self.actors, path, &mut cells)?,
+                Selection::Subtree(path) => tree.cells_within(&self.actors, path, &mut cells)?,
+                Selection::Siblings => {}
+            }
+        }
+        Ok(Some(cells))
     }
 
     fn fold<'a>(
