@@ -51,6 +51,7 @@ pub(super) async fn answer<A: Api>(
     let (answered, work) = {
         // The future is large. Pinning it here avoids a move.
         let answering = pin!(async {
+            head.check_size(server.options.header_size_bytes_max)?;
             if let Some(engine) = api.engine().filter(|engine| engine.is_shared() && !label.is_of_server) {
                 Box::pin(catch_up(server, engine)).await;
             }

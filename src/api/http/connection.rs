@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 
-use futures_util::future::{Either, ready};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper::{Request, Version};
@@ -18,7 +17,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::cross_origin::Guests;
 use super::options::HttpOptions;
-use super::oversize;
 use super::request::{Head, STREAMS_MAX};
 use super::response::{HEADERS_MAX, Response};
 use super::wire::{Patience, Wire};
@@ -80,8 +78,7 @@ impl Server {
             .writev(true)
             .title_case_headers(true)
             .max_headers(options.headers_max.min(HEADERS_MAX))
-            // The library needs at least 8 KiB.
-            .max_buf_size(options.header_size_bytes_max.max(8192));
+            .max_buf_size(options.header_size_bytes_max);
         builder
             .http2()
             .timer(TokioTimer::new())
@@ -126,10 +123,7 @@ impl Server {
         let wire = Wire::new(stream, socket, patience, in_work.clone());
         let service = service_fn(|request| {
             let at_work = in_work.begin(request.version() == Version::HTTP_2);
-            match oversize::refusal(&request, self.options.header_size_bytes_max) {
-                Some(refusal) => Either::Left(ready(Ok(refusal))),
-                None => Either::Right(answer(request, at_work)),
-            }
+            answer(request, at_work)
         });
         let mut connection = pin!(self.builder.serve_connection(TokioIo::new(wire), service));
         let ended = tokio::select! {

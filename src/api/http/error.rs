@@ -10,6 +10,8 @@ pub(super) enum HttpError {
     Misdirected,
     #[error("Requests from this origin are not allowed: add the origin to http_allowed_origins.")]
     Stranger,
+    #[error("The URL and headers are larger than {bytes_max} bytes: see http_header_size_bytes_max.")]
+    HeadTooLarge { bytes_max: usize },
     #[error("The body is larger than {bytes_max} bytes.")]
     BodyTooLarge { bytes_max: usize },
     #[error("The body did not arrive in time.")]
@@ -27,6 +29,7 @@ impl HttpError {
         match self {
             Self::Misdirected => StatusCode::MISDIRECTED_REQUEST,
             Self::Stranger => StatusCode::FORBIDDEN,
+            Self::HeadTooLarge { .. } => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
             Self::BodyTooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             Self::BodyTimeout => StatusCode::REQUEST_TIMEOUT,
             Self::Body(_) | Self::Checksum | Self::Utf16 => StatusCode::BAD_REQUEST,

@@ -17,7 +17,7 @@ pub struct HttpOptions {
     pub login_timeout: Duration,
     /// The greatest number of headers in a request.
     pub headers_max: usize,
-    /// The greatest size of a request's head, in bytes.
+    /// The greatest size of a request's head, in bytes. The HTTP library needs at least 8 KiB.
     pub header_size_bytes_max: usize,
     /// Other origins whose pages may use the server, such as `https://example.org`. `*` allows all.
     pub allowed_origins: Vec<String>,

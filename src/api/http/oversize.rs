@@ -2,18 +2,16 @@
 //! without a body, and has no hook for them.
 
 use bytes::Bytes;
-use hyper::{Request, StatusCode};
-
-use super::response::{self, Response};
-
-const TOO_LARGE: &str = "The URL and headers are too long, or there are too many headers: see \
-                         http_header_size_bytes_max and http_headers_max.\n";
 
 /// The beginning of each such answer, and its sentence.
 const SENTENCES: [(&str, &str); 3] = [
     ("HTTP/1.1 400 ", "The request headers are malformed or did not arrive in time. In a URL, write a space as %20.\n"),
     ("HTTP/1.1 414 ", "The URL is longer than 65534 bytes. Use the Protocol Buffers API for longer names.\n"),
-    ("HTTP/1.1 431 ", TOO_LARGE),
+    (
+        "HTTP/1.1 431 ",
+        "The URL and headers are too long, or there are too many headers: see http_header_size_bytes_max and \
+         http_headers_max.\n",
+    ),
 ];
 
 /// The answer to send in place of this one, if it is one of those.
@@ -26,12 +24,4 @@ pub(super) fn explained(answer: &[u8]) -> Option<Bytes> {
     }
     let length = sentence.len();
     Some(format!("{before}Content-Type: text/plain\r\nContent-Length: {length}\r\n{after}{sentence}").into())
-}
-
-/// The library checks its limit only while a head is incomplete, so a larger head can pass if it arrives at once.
-pub(super) fn refusal<B>(request: &Request<B>, bytes_max: usize) -> Option<Response> {
-    let target_bytes = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
-    let header_bytes: usize = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
-    (target_bytes + header_bytes > bytes_max)
-        .then(|| response::text(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, TOO_LARGE))
 }

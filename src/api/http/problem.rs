@@ -73,6 +73,7 @@ codes! {
     TOO_LARGE "too_large" UNPROCESSABLE_ENTITY;
     SKIPPED "skipped" FAILED_DEPENDENCY;
     INSECURE "insecure" UPGRADE_REQUIRED;
+    HEADERS_TOO_LARGE "headers_too_large" REQUEST_HEADER_FIELDS_TOO_LARGE;
     APPLIED "applied" INTERNAL_SERVER_ERROR;
     FAULT "fault" INTERNAL_SERVER_ERROR;
     UNAVAILABLE "unavailable" SERVICE_UNAVAILABLE;
@@ -365,6 +366,7 @@ impl From<HttpError> for Problem {
         let code = match error {
             HttpError::Misdirected => Code::MISDIRECTED,
             HttpError::Stranger => Code::FOREIGN_ORIGIN,
+            HttpError::HeadTooLarge { .. } => Code::HEADERS_TOO_LARGE,
             HttpError::BodyTooLarge { .. } => Code::OVER_LIMIT,
             HttpError::BodyTimeout => Code::SLOW_BODY,
             HttpError::Body(_) | HttpError::Checksum | HttpError::Utf16 => Code::MALFORMED,

@@ -8,6 +8,7 @@ use hyper::http::request::Parts;
 use hyper::{HeaderMap, Method, Uri, Version};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, percent_encode};
 
+use super::error::HttpError;
 use crate::security::Access;
 use crate::support::net::{Caller, SMALL_BYTES_MAX};
 
@@ -47,6 +48,15 @@ impl Head {
             login: OnceLock::new(),
             small_bytes_max: SMALL_BYTES_MAX / requests_max,
         }
+    }
+
+    /// The library limits an HTTP/1 head only while it is incomplete, so a larger one can pass if it arrives at once.
+    /// Its limit for HTTP/2 is stricter than this check.
+    pub(super) fn check_size(&self, bytes_max: usize) -> Result<(), HttpError> {
+        let target = self.uri.path_and_query().map_or("", |target| target.as_str());
+        let headers = self.headers.iter().map(|(name, value)| name.as_str().len() + value.len() + ": \r\n".len());
+        let bytes = self.method.as_str().len() + target.len() + "  HTTP/1.1\r\n\r\n".len() + headers.sum::<usize>();
+        if bytes > bytes_max { Err(HttpError::HeadTooLarge { bytes_max }) } else { Ok(()) }
     }
 
     /// Whether the request only reads.

@@ -5,7 +5,7 @@ use ombak::internals::message::{Reply, Request};
 
 use crate::http::{TEXT, ask, exchange, expect_status};
 use crate::requests::{set, update, update_req};
-use crate::support::{Server, sized};
+use crate::support::{Server, sized, wait_until};
 
 const JSON: &str = "Content-Type: application/json";
 
@@ -129,6 +129,19 @@ fn a_head_that_is_too_large_is_refused_with_a_sentence() {
     expect(431, "http_headers_max", &ask(&server, "GET /ping", &vec!["X: x"; 1100], ""));
     let second = format!("GET /ping HTTP/1.1\r\nHost: x\r\n\r\n{} HTTP/1.1\r\nHost: x\r\n\r\n", get(70_000));
     expect(200, sentence, &exchange(&server, second.as_bytes()));
+}
+
+#[test]
+fn a_complete_head_is_limited_exactly_and_its_refusal_is_logged() {
+    let server = Server::start_with(&[("OMBAK_HTTP_HEADER_SIZE_BYTES_MAX", "10000"), ("OMBAK_ACCESS_LOG", "true")]);
+    let get = |path: &str, bytes: usize| {
+        let start = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nX: ");
+        exchange(&server, format!("{start:x<0$}\r\n\r\n", bytes - 4).as_bytes())
+    };
+    expect_status(200, &get("/ping", 10_000));
+    expect(431, "http_header_size_bytes_max", &get("/ping", 10_001));
+    expect(431, "headers_too_large", &get("/v1/types", 10_001));
+    wait_until("both refusals are logged", || server.logged("larger than 10000 bytes").len() == 2);
 }
 
 #[test]
