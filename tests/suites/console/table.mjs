@@ -84,6 +84,26 @@ export default {
     await becomes(() => tab.page.getByText("Building the index").count(), 0);
   },
 
+  async "table: opening the properties does not add a second poll of an index build"(tab) {
+    let loads = 0;
+    await tab.page.route("**/props?*", async (route) => {
+      await route.fulfill({ json: { ...(await (await route.fetch()).json()), index_builds: { i: ++loads } } });
+    });
+    // Records the timers of polls instead of starting them.
+    await tab.page.addInitScript(() => {
+      const { setTimeout: start, clearTimeout: clear } = window;
+      window.polls = new Set();
+      window.setTimeout = (run, ...rest) => (run.name === "refresh" ? [...window.polls.add({})].at(-1) : start(run, ...rest));
+      window.clearTimeout = (timer) => window.polls.delete(timer) || clear(timer);
+    });
+    await tab.open(BUCKET);
+    await tab.sees("Building the index i");
+    const before = await tab.page.locator(".properties summary").textContent();
+    await tab.page.locator(".properties summary").click();
+    await becomes(async () => (await tab.page.locator(".properties summary").textContent()) === before, false);
+    assert.equal(await tab.page.evaluate(() => window.polls.size), 1);
+  },
+
   async "table: with an index, plain JSON objects have columns that sort"(tab, server) {
     for (const [key, age_i] of [["a", 9], ["b", 10], ["c", 2]]) server.put("b", key, JSON.stringify({ age_i }), "--content-type", "application/json");
     server.run(["search", "create", "i", "b", "--host", server.http]);

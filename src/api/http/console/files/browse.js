@@ -76,8 +76,9 @@ export function listView(route, signal) {
     hasValues = Boolean(page.objects);
     // A search cannot express a binary prefix, and a query has no prefix at all.
     const canSearch = (await hasIndex) && typeof prefix !== "object";
-    filter.hidden = Boolean(prefix) || !page.objects?.some((/** @type {any} */ { type }) => type === "map");
-    if (hasValues) table.show(page.objects, canSearch ? "search" : filter.hidden ? undefined : "query");
+    const canQuery = !prefix && page.objects?.some((/** @type {any} */ { type }) => type === "map");
+    filter.hidden = !canQuery;
+    if (hasValues) table.show(page.objects, canSearch ? "search" : canQuery ? "query" : undefined);
     else showNames(page[level]);
     const shown = hasValues ? table.node : list;
     if (!shown.parentNode) fill(slot, shown);

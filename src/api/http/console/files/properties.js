@@ -25,11 +25,13 @@ function expiry(milliseconds, field) {
 export function propertiesPanel(bucket, signal) {
   const hint = h("span", { class: "hint" });
   const list = h("dl");
+  let nextPoll = 0;
   const { problem, refresh } = loader(signal, async () => {
     const { props, expire_after_ms, index_builds = {} } = await getData(`${pathOf(bucket)}/props`, [], signal);
     const builds = Object.entries(index_builds).map(([name, maps]) => ` · Building the index ${spell(name)}: ${plural(maps, "map")} read`);
     setText(hint, ` · ${expiry(expire_after_ms, props.expire_at_field)}${builds.join("")}`);
-    if (builds.length > 0) setTimeout(refresh, RETRY_MS);
+    clearTimeout(nextPoll);
+    if (builds.length > 0) nextPoll = setTimeout(refresh, RETRY_MS);
     const rows = Object.entries(props).flatMap(([name, value]) => [
       h("dt", {}, showBytes(name)),
       h("dd", {}, showBytes(typeof value === "string" ? value : JSON.stringify(value))),
