@@ -95,15 +95,15 @@ impl Search {
         &self,
         index: &[u8],
         parameters: &[(String, String)],
-        scope: (Dialect, Option<BucketName>),
+        (dialect, bucket): (Dialect, Option<BucketName>),
         bytes_max: usize,
         receipt: &mut Receipt,
         work: impl Fn(&Index, &SolrRequest, Limits) -> Result<(usize, T), IndexError> + Send + Sync + 'static,
     ) -> Result<T, SearchError> {
         self.index(index).ok_or(SearchError::NoIndex)?;
         self.shared.engine.check_clock(index)?;
-        let mut request = SolrRequest::parse(parameters, wall_clock::now())?;
-        (request.dialect, request.bucket) = scope;
+        let mut request = SolrRequest::parse(parameters, dialect, wall_clock::now())?;
+        request.bucket = bucket;
         if request.is_consistent {
             self.wait_for_writes(index).await?;
         }

@@ -17,7 +17,7 @@ use crate::search::solr::query::Target;
 
 /// The name of the tokenizer, and so a part of tantivy's schema. Raise its number when this layout or the terms of any
 /// value change: an index with another schema is built again.
-pub(super) const FORMAT: &str = "ombak-3";
+pub(super) const FORMAT: &str = "ombak-4";
 
 /// The name of the object, by which documents are removed and ties are broken.
 pub(super) const NAME: Field = Field::from_field_id(0);

@@ -4,16 +4,17 @@ use std::collections::BTreeSet;
 use std::mem;
 use std::ops::Range;
 
-use tantivy::SegmentReader;
 use tantivy::schema::{Field, IndexRecordOption};
+use tantivy::{DocSet, SegmentReader};
 
 use super::error::IndexError;
-use super::files::View;
-use super::markers::{is_in, live_docs};
+use super::files::{Segment, View};
+use super::markers::{docs_with, is_in, live_docs};
 use super::meter::Meter;
 use super::{layout, terms};
 use crate::domain::key::BucketName;
-use crate::search::solr::map_fields::PREFIX;
+use crate::search::solr::QueryError;
+use crate::search::solr::map_fields::{MARKS, PREFIX};
 use crate::search::solr::query::{Names, Parser, SUGGESTED_NAME_BYTES_MAX, Target, Usage, Warning};
 use crate::search::solr::request::{Dialect, SolrRequest};
 use crate::search::solr::value::Scalar;
@@ -36,6 +37,12 @@ pub(super) fn review(
 ) -> Result<Vec<Warning>, IndexError> {
     if request.dialect == Dialect::Solr {
         return Ok(Vec::new());
+    }
+    if request.words.is_some() && has_only_other_objects(view, request.bucket.as_ref(), meter)? {
+        let scope = if request.bucket.is_some() { "bucket" } else { "index" };
+        return Err(
+            QueryError(format!("`words` searches only maps, but this {scope} has none: query a text field")).into()
+        );
     }
     let schema = names.schema;
     let (mut review, mut indexed) = (Parser::new(names, request).review()?, BTreeSet::new());
@@ -79,6 +86,30 @@ pub(super) fn review(
         review.report_unknown(schema, (&name, usage), is_of_document, &indexed)?;
     }
     Ok(review.warnings)
+}
+
+/// Whether the bucket, or else the index, has objects but no maps.
+fn has_only_other_objects(view: &View, bucket: Option<&BucketName>, meter: &Meter) -> Result<bool, IndexError> {
+    let mut has_objects = false;
+    for Segment { reader, markers, .. } in &view.segments {
+        meter.check()?;
+        let docs: Box<dyn Iterator<Item = _>> = match bucket {
+            Some(bucket) => {
+                let Some(docs) = docs_with(reader, &layout::bucket_term(bucket))? else { continue };
+                Box::new(live_docs(reader, docs))
+            }
+            None => reader.doc_ids_alive(),
+        };
+        let mut objects = docs.filter(|doc| !markers.contains(*doc)).peekable();
+        has_objects |= objects.peek().is_some();
+        let index = reader.inverted_index(layout::TERMS)?;
+        let Some(info) = index.terms().get(layout::term(MARKS, ""))? else { continue };
+        let mut maps = index.read_postings_from_terminfo(&info, IndexRecordOption::Basic)?;
+        if objects.any(|doc| maps.doc() <= doc && maps.seek(doc) == doc) {
+            return Ok(false);
+        }
+    }
+    Ok(has_objects)
 }
 
 /// The terms of deleted documents count until their segment is merged.

@@ -49,7 +49,7 @@ fn write(index: &Index, values: impl IntoIterator<Item = Value>) {
 
 fn asking(parameters: &str) -> SolrRequest {
     let pairs = parameters.split('&').map(|pair| pair.split_once('=').unwrap());
-    SolrRequest::parse(&request::parameters(pairs).unwrap(), Duration::ZERO).unwrap()
+    SolrRequest::parse(&request::parameters(pairs).unwrap(), request::Dialect::Solr, Duration::ZERO).unwrap()
 }
 
 type Condition = Box<dyn Fn(&Value) -> bool>;

@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::analysis::{Analyzer, CharFilter, Filter, Normalizer, Tokenizer};
+use super::analysis::{Analyzer, Filter, Normalizer, Tokenizer};
 use super::schema::{Field, Kind, Text};
 use crate::domain::datatype::document::Leaf;
 
@@ -16,15 +16,14 @@ pub(crate) const TERM_BYTES_MAX: usize = 32_766;
 /// The name of a hidden field is this character followed by the path.
 pub(crate) const PREFIX: char = '\0';
 /// Every map has an empty term in this field. It also has a [term](split_term) for each number that it stores in two fields.
-pub(super) const MARKS: &str = "\u{1}";
+pub(crate) const MARKS: &str = "\u{1}";
 /// This field has the words of all strings of a map, without case and accents.
 pub(super) const WORDS: &str = "\u{2}words";
 pub(super) static WORDS_FIELD: LazyLock<Field> = LazyLock::new(|| {
-    let analyzer = Analyzer {
-        char_filters: vec![CharFilter::Normalize(Normalizer::PlainLetters)],
-        tokenizer: Tokenizer::Characters,
-        filters: [Normalizer::AsciiFolding, Normalizer::GreekLowerCase].map(Filter::Normalize).into(),
-    };
+    // Normalization can grow a text 11 times, so it applies to single tokens, whose length is limited.
+    let normalizers = [Normalizer::PlainLetters, Normalizer::AsciiFolding, Normalizer::GreekLowerCase];
+    let filters = normalizers.map(Filter::Normalize).into_iter().chain([Filter::Length { min: 1, max: usize::MAX }]);
+    let analyzer = Analyzer { char_filters: Vec::new(), tokenizer: Tokenizer::Words, filters: filters.collect() };
     let text =
         Text { index: analyzer.clone(), query: analyzer.clone(), multi_term: analyzer, gap: 0, makes_phrases: false };
     Field { kind: Arc::new(Kind::Text(Box::new(text))), ..Field::hidden(true) }

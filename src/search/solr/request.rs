@@ -43,8 +43,8 @@ pub(crate) struct SolrRequest {
     /// Whether the query must wait until the index contains all acknowledged writes.
     pub(crate) is_consistent: bool,
     pub(super) query: String,
-    /// A user's text, which has no syntax. A map must contain all its words.
-    pub(super) words: Option<String>,
+    /// A user's text, which has no syntax. A map must contain all its words. Riak's routes do not have this parameter.
+    pub(crate) words: Option<String>,
     pub(super) filters: Vec<String>,
     pub(super) default_field: Option<String>,
     /// Whether `q.op` is `AND`, if it is given.
@@ -89,17 +89,17 @@ pub(crate) struct FieldList {
 
 impl SolrRequest {
     /// `now` is the time since 1970.
-    pub(crate) fn parse(parameters: &[(String, String)], now: Duration) -> Result<Self, QueryError> {
+    pub(crate) fn parse(parameters: &[(String, String)], dialect: Dialect, now: Duration) -> Result<Self, QueryError> {
         let given = Parameters(parameters);
         refuse_unsupported(given)?;
         let received = Time(now.as_micros() as u64);
         let now = given.number("NOW")?.map_or(now, Duration::from_millis);
         let request = Self {
-            dialect: Dialect::Solr,
+            dialect,
             bucket: None,
             is_consistent: given.flag("consistent")?,
             query: strip_hints(given.get("q").unwrap_or_default()).into(),
-            words: given.get("words").map(Into::into),
+            words: given.get("words").filter(|_| dialect != Dialect::Solr).map(Into::into),
             filters: given
                 .all("fq")
                 .map(strip_hints)

@@ -46,7 +46,7 @@ fn indexed(schema: &Schema, value: &str) -> String {
 }
 
 fn parsed(schema: &Schema, name: &str, value: &str) -> Result<Query, QueryError> {
-    let request = SolrRequest::parse(&request::parameters([(name, value)])?, Duration::ZERO)?;
+    let request = SolrRequest::parse(&request::parameters([(name, value)])?, request::Dialect::Solr, Duration::ZERO)?;
     sort::parse(super::query::Names::of_schema(schema), &request.sort)?;
     Parser::new(super::query::Names::of_schema(schema), &request).filtered_query()
 }

@@ -14,7 +14,7 @@ pub(crate) enum Normalizer {
     /// Converts `I` to the dotless `ı`.
     TurkishLowerCase,
     AsciiFolding,
-    /// Unifies the encodings of a letter, drops accents and soft hyphens, and replaces punctuation with spaces.
+    /// Unifies the encodings of a letter, and removes accents, skin tones and invisible characters.
     PlainLetters,
     /// Applies to lowercase Latin vowels and `ç`. The Spanish `ñ` is a separate letter and is kept.
     RemoveAccents,
@@ -40,8 +40,8 @@ impl Normalizer {
                 _ => lower_case(text),
             },
             Self::TurkishLowerCase => lower_case(&text.replace("I\u{307}", "i").replace('I', "ı")),
-            Self::PlainLetters => text.nfkd().filter_map(plain_letter).nfc().collect(),
             _ if text.is_ascii() => text.into(),
+            Self::PlainLetters => text.nfkd().filter(|character| !is_ignorable(*character)).nfc().collect(),
             Self::AsciiFolding => {
                 let mut folder = AsciiFoldingFilter.transform(RawTokenizer::default());
                 folder.token_stream(text).next().map(|token| token.text.clone()).unwrap_or_default()
@@ -60,12 +60,13 @@ fn lower_case(text: &str) -> String {
     text.chars().map(|character| character.to_lowercase().next().unwrap_or(character)).collect()
 }
 
-fn plain_letter(character: char) -> Option<char> {
-    match character {
-        '\u{ad}' | '\u{300}'..='\u{36f}' | '\u{5b0}'..='\u{5bd}' | '\u{64b}'..='\u{655}' => None,
-        _ if character.is_ascii_punctuation() || matches!(character, '‘' | '’') => Some(' '),
-        _ => Some(character),
-    }
+fn is_ignorable(character: char) -> bool {
+    matches!(
+        u32::from(character),
+        0x300..=0x36f | 0x5b0..=0x5bd | 0x64b..=0x655 // accents and vowel marks
+        | 0xad | 0x200b..=0x200d | 0xfe00..=0xfe0f // soft hyphen, zero-width characters and variation selectors
+        | 0x1f3fb..=0x1f3ff // skin tones
+    )
 }
 
 fn base_letter(character: char) -> char {

@@ -21,6 +21,9 @@ pub(crate) enum Tokenizer {
     /// Replaces the dictionary-based tokenizers for Japanese and Thai. It splits at every Unicode word boundary, which
     /// mostly yields single characters, so a query must match the tokens as a phrase.
     Characters,
+    /// Splits at everything but letters and digits, and leaves an empty position after each word. An emoji is a word.
+    /// In scripts without spaces, each character is a token, so a word must match as a phrase.
+    Words,
     Keyword,
     Whitespace,
     Letter,
@@ -49,6 +52,7 @@ impl Tokenizer {
             Self::Standard { characters_max, .. } if text.is_ascii() => (&mut text.unicode_words(), characters_max),
             Self::Standard { characters_max, bigrams } => return standard(text, characters_max, bigrams, take),
             Self::Characters => (&mut text.unicode_words(), default_max),
+            Self::Words => return words(text, take),
             Self::Whitespace => (&mut text.split(is_java_whitespace), default_max),
             Self::Letter => (&mut text.split(|character: char| !character.is_alphabetic()), default_max),
             Self::Pattern { ref regex, group: None } => (&mut regex.split(text), usize::MAX),
@@ -78,6 +82,58 @@ fn standard<E>(text: &str, characters_max: usize, bigrams: Option<Bigrams>, take
         match bigrams_for(first) {
             Some(bigrams) => bigrams.split(&text[start..end], take)?,
             None => take_pieces(&text[start..end], characters_max, take)?,
+        }
+    }
+    Ok(())
+}
+
+/// The role of a grapheme for [`Tokenizer::Words`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Class {
+    Letter,
+    /// A letter of a script without spaces, or of Korean, which attaches particles to its words.
+    Unspaced,
+    Emoji,
+    Separator,
+}
+
+impl Class {
+    fn of(grapheme: &str) -> Self {
+        const CJK: Bigrams = Bigrams { han: true, hiragana: true, katakana: true, hangul: true, keeps_unigrams: false };
+        match grapheme.chars().next().unwrap_or_default() {
+            first if first.is_alphanumeric() => {
+                if CJK.applies_to(first) || is_southeast_asian(first) {
+                    Self::Unspaced
+                } else {
+                    Self::Letter
+                }
+            }
+            // Text from PDF files often has these radicals in place of Chinese characters.
+            '\u{2f00}'..='\u{2fdf}' => Self::Unspaced,
+            '\u{2300}'..='\u{23ff}' | '\u{25a0}'..='\u{27bf}' | '\u{2b00}'..='\u{2bff}' | '\u{1f000}'..='\u{1faff}' => {
+                Self::Emoji
+            }
+            _ => Self::Separator,
+        }
+    }
+}
+
+fn words<E>(text: &str, take: Take<'_, E>) -> Result<(), E> {
+    let characters_max = TOKEN_CHARACTERS_MAX.into();
+    if text.is_ascii() {
+        let mut words = text.split(|character: char| !character.is_alphanumeric()).filter(|word| !word.is_empty());
+        return words.try_for_each(|word| take_pieces(word, characters_max, take).and_then(|()| take(&[])));
+    }
+    // A reader cannot see a soft hyphen or a zero-width space, so they do not end a word.
+    let visible = text.grapheme_indices(true).filter(|(_, grapheme)| !matches!(*grapheme, "\u{ad}" | "\u{200b}"));
+    let mut graphemes = visible.map(|(at, grapheme)| (at..at + grapheme.len(), Class::of(grapheme))).peekable();
+    while let Some((mut token, class)) = graphemes.find(|(_, class)| *class != Class::Separator) {
+        while let Some((next, _)) = graphemes.next_if(|(_, next)| class == Class::Letter && *next == class) {
+            token.end = next.end;
+        }
+        take_pieces(&text[token], characters_max, take)?;
+        if class != Class::Unspaced || graphemes.peek().is_none_or(|(_, next)| *next != class) {
+            take(&[])?;
         }
     }
     Ok(())

@@ -46,11 +46,16 @@ impl Conditions<'_> {
             let term = self.term(phrase)?;
             return Ok(Some(self.query(Condition::Term(term))));
         };
-        let mut slots = self.slots(text, phrase)?;
-        Ok(match slots.len() {
-            0 | 1 => slots.pop().and_then(|slot| self.any_of(slot)),
-            _ => Some(self.query(Condition::Phrase { slots, slop })),
-        })
+        let slots = self.slots(text, phrase)?;
+        Ok(self.in_order(slots, slop))
+    }
+
+    /// Requires each run of adjacent tokens as a phrase.
+    pub(super) fn all_words(&mut self, words: &str) -> Result<Option<Query>, QueryError> {
+        let Some(text) = self.field.text() else { return self.phrase(words, 0) };
+        let slots = self.slots(text, words)?;
+        let runs = slots.chunk_by(|slot, next| slot.position + 1 == next.position);
+        Ok(join(Occur::Required, runs.filter_map(|run| self.in_order(run.into(), 0))))
     }
 
     pub(super) fn range(&mut self, mut lower: Bound<String>, mut upper: Bound<String>) -> Result<Query, QueryError> {
@@ -96,6 +101,13 @@ impl Conditions<'_> {
     /// Numbers and dates have no spelling.
     fn by_spelling(&self, condition: Condition) -> Query {
         if self.target.scalar.is_numeric() { Query::Nothing } else { self.query(condition) }
+    }
+
+    fn in_order(&self, mut slots: Vec<Slot>, slop: u32) -> Option<Query> {
+        match slots.len() {
+            0 | 1 => slots.pop().and_then(|slot| self.any_of(slot)),
+            _ => Some(self.query(Condition::Phrase { slots, slop })),
+        }
     }
 
     fn any_of(&self, slot: Slot) -> Option<Query> {

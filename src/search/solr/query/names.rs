@@ -57,11 +57,6 @@ impl<'a> Names<'a> {
         self.has(&hidden(&map_fields::field_name(name)), "") || self.text_fields(name).next().is_some()
     }
 
-    /// Whether the index has objects, but no maps.
-    pub(super) fn has_only_other_objects(&self) -> bool {
-        !self.has(&hidden(MARKS), "") && self.used_field("_yz_rk").is_some()
-    }
-
     /// The hidden field for a name of a document. A name that no object has counts if maps could have it.
     pub(crate) fn document(&self, name: &str) -> Option<Target> {
         // A map must not be able to pose as an object with another key or bucket.
@@ -71,7 +66,7 @@ impl<'a> Names<'a> {
             !is_indexed(name)
                 && !name.split('.').any(|part| part.ends_with("_map"))
                 && ["_register", "_counter", "_flag", "_set"].iter().any(|it| is_indexed(&Self::suffixed(name, it)))
-                && !self.has_only_other_objects()
+                && (self.has(&hidden(MARKS), "") || self.used_field("_yz_rk").is_none())
         };
         (self.is_used(name) || is_possible()).then(|| hidden(&map_fields::field_name(name)))
     }

@@ -77,13 +77,10 @@ impl<'a> Parser<'a> {
     }
 
     fn words(&mut self, text: &str) -> Result<Query, QueryError> {
-        if self.names.has_only_other_objects() {
-            return Err(QueryError("`words` searches only maps, but this index has none: query a text field".into()));
-        }
         let (field, SolrRequest { dialect, now, .. }) = (&*WORDS_FIELD, self.request);
         let target = Target::new(WORDS, field);
         let mut conditions = Conditions { field, target, dialect: *dialect, now: *now, size: &mut self.size };
-        Ok(conditions.word(text, Occur::Required)?.unwrap_or(Query::Nothing))
+        Ok(conditions.all_words(text)?.unwrap_or(Query::Nothing))
     }
 
     pub(crate) fn parse(&mut self, text: &str) -> Result<Query, QueryError> {

@@ -71,7 +71,8 @@ fn words_find_the_strings_of_maps_and_have_no_syntax() {
             "note",
             json!({ "text": "O'Brien’s l'été, mo.lee@example.com: snake_case soft\u{ad}ware Ёлка مُحَمَّد ภาษาไทยง่าย" }),
         ),
-        ("tea", json!({ "name": "Green tea", "price": 7, "tags": { "$set": ["Loose leaf"] } })),
+        ("tea", json!({ "name": "Green tea🍵", "price": 7, "tags": { "$set": ["Loose leaf"] } })),
+        ("trip", json!({ "lines": ["京都の抹茶ラテ、大阪", "神戸", "서울에서 Kobe™ iPhone手机 👍🏽❤\u{fe0f} 🇺🇸🇪🇸"] })),
         (
             "cake",
             json!({ "name": "Café cake", "lines": [{ "note": "green\nor red" }], "from": { "city": "ΑΘΗΝΑΣ 東京" } }),
@@ -92,17 +93,39 @@ fn words_find_the_strings_of_maps_and_have_no_syntax() {
         (&["green"], "tea cake"),
         (&["ubud ann"], "Ann"),
         (&["o'brien", "brien", "ete", "lee", "mo.lee@example.com", "snake", "software", "елка", "محمد", "ไทย"], "note"),
+        (&["🍵", "tea 🍵", "green🍵"], "tea"),
+        (&["京都", "ラテ 抹茶", "ﾗﾃ", "서울", "kobe", "手机iphone", "👍", "❤👍🏻", "🇪🇸"], "trip"),
+        // The characters of a word must be adjacent and in order, within one string.
+        (&["都京", "京東", "京茶", "テ大", "阪神", "ยทไ", "울서", "🇸🇪", "cake 🍵"], ""),
         (&["x OR *:*", "*:*", "tea cake", "name:tea", "note", "7", "{!lucene}tea", "\0"], ""),
     ] {
         texts.iter().for_each(|text| assert_eq!(found(text, ""), keys, "{text}"));
     }
     assert_eq!(found("green", "-price:7"), "cake");
     assert_eq!(server.printed(&["search", "query", "i", "--words", "green", "--limit", "0"]).trim(), "2");
+}
 
-    server.printed(&["put", "plain", "k", "tea"]);
-    server.printed(&["search", "create", "other", "plain"]);
-    let refusal = get(&server, "/v1/search/other?words=tea&consistent=true");
-    assert!(refusal["detail"].as_str().unwrap().contains("searches only maps"), "{refusal}");
+#[test]
+fn words_are_no_parameter_of_riak_routes() {
+    assert_eq!(get(&start(), "/search/query/i?wt=json&q=*:*&words=ann")["response"]["numFound"], 3);
+}
+
+#[test]
+fn words_are_refused_if_the_searched_objects_include_no_map() {
+    let server = start();
+    for (index, bucket) in [("other", "plain"), ("i", "mixed")] {
+        server.printed(&["put", bucket, "k", "Ann"]);
+        server.printed(&["search", "create", index, bucket]);
+    }
+    let ask = |index: &str, rest: &str| get(&server, &format!("/v1/search/{index}?words=ann&consistent=true{rest}"));
+    for (index, rest) in [("other", ""), ("i", "&type=default&bucket=mixed"), ("other", "&solr=true")] {
+        let refusal = ask(index, rest);
+        assert!(refusal["detail"].as_str().is_some_and(|it| it.contains("searches only maps")), "{rest}: {refusal}");
+    }
+    for (index, rest, total) in [("i", "", 1), ("i", "&type=maps&bucket=b", 1), ("other", "&type=maps&bucket=empty", 0)]
+    {
+        assert_eq!(ask(index, rest)["total"], total, "{index}{rest}");
+    }
 }
 
 #[test]
