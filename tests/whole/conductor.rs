@@ -11,7 +11,7 @@ use fastrand::Rng;
 use crate::activities::{Activity, Role};
 use crate::clients::json;
 use crate::disk::Disk;
-use crate::jobs::{Job, health, removals};
+use crate::jobs::{Job, health, removals, search};
 use crate::ledger::{Ledger, Rhythm};
 use crate::program::{self, Store};
 use crate::round::{Phase, Round, TICK};
@@ -77,6 +77,7 @@ pub fn play(activities: &[&'static Activity], length: Option<Duration>, mut rand
     round.place().unwrap().create_types();
     health::prepare(&round.place().unwrap());
     removals::prepare(&round.place().unwrap());
+    search::prepare(&round.place().unwrap());
 
     let mut counts = thread::scope(|scope| {
         let mut threads = vec![spawn(scope, round, "health", || health::watch(round))];

@@ -27,6 +27,7 @@ use self::link::Fault;
 use self::node::Program;
 use crate::conductor::End;
 use crate::disk;
+use crate::jobs::search;
 use crate::settings::SETTINGS;
 use crate::support::{PATIENCE, ombak, skip, wait_until};
 
@@ -93,8 +94,12 @@ fn random_schedules_keep_the_invariants() {
 #[test]
 fn failover_and_failback_lose_nothing() {
     with_cluster(&tested_program(), 3, |cluster| {
-        planned_failover(cluster, 1);
-        planned_failover(cluster, 0);
+        search::prepare(cluster.primary().place());
+        search::index_words(cluster.primary().place()).unwrap();
+        for to in [1, 0] {
+            planned_failover(cluster, to);
+            search::check_words(cluster.primary().place()).unwrap();
+        }
     });
 }
 

@@ -11,7 +11,7 @@ use serde_json::Value as Json;
 use tempfile::TempDir;
 
 use super::health::Metrics;
-use super::{removals, transactions};
+use super::{removals, search, transactions};
 use crate::clients::{self, Outcome, json};
 use crate::ledger::{Ledger, Window};
 use crate::model::Value;
@@ -65,6 +65,7 @@ impl<'a> Copy<'a> {
         if let Some(round) = self.whole {
             removals::check_copy(round, place);
             transactions::check_copy(place);
+            search::index_words(place).and_then(|()| search::check_words(place)).unwrap();
         }
     }
 

@@ -34,6 +34,26 @@ fn query(place: &Place, query: &str, field: &str) -> Outcome<BTreeMap<String, Js
     Ok(hits)
 }
 
+/// Writes the map that [`check_words`] finds.
+pub fn prepare(place: &Place) {
+    let update = r#"{"update":{"name_register":"Green tea 抹茶ラテ"}}"#;
+    place.run(&["update", &format!("maps/{OWN}words"), "k", update]).unwrap();
+}
+
+pub fn index_words(place: &Place) -> Outcome {
+    let (mut http, props) = (Http::open(place)?, format!("/v1/types/maps/buckets/{OWN}words/props"));
+    http.call("PUT", "/v1/search/words", JSON, b"")?.ok()?;
+    http.call("PATCH", &props, JSON, br#"{"props":{"search_index":"words"}}"#)?.ok().map(drop)
+}
+
+pub fn check_words(place: &Place) -> Outcome {
+    for (words, total) in [("抹茶+TEA", 1), ("茶抹", 0)] {
+        let found = Http::open(place)?.get(&format!("/v1/search/words?consistent=true&words={words}"))?.json()?;
+        assert_eq!(found["total"], total, "the words {words} match the wrong maps: {found}");
+    }
+    Ok(())
+}
+
 /// Writes a map with a binary register. A consistent query must find the map, and the index must list it as incomplete.
 fn check_incomplete_map(round: &Round, value: u64) {
     let fields = json!({ "latest_register": value.to_string(), "photo_register": { "base64": "/w==" } });
@@ -61,6 +81,7 @@ pub fn search(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
     for name in ["maps", TIMED, &format!("maps/buckets/{}", ledger.bucket)] {
         call(round, "PUT", &format!("/types/{name}/props"), json!({ "props": { "search_index": "all" } }));
     }
+    insist(round, index_words);
     let (mut model, mut is_last) = (BTreeMap::new(), false);
     let mut passes = 0;
     while !is_last {
@@ -83,6 +104,7 @@ pub fn search(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
             }
         }
         check_incomplete_map(round, random.u64(..));
+        insist(round, check_words);
         passes += 1;
         is_last = round.is_over() && passes >= super::PASSES_MIN;
         let (mut window, began) = (ledger.open(), Instant::now());
