@@ -25,7 +25,8 @@ function expiry(milliseconds, field) {
 export function propertiesPanel(bucket, signal) {
   const hint = h("span", { class: "hint" });
   const list = h("dl");
-  let nextPoll = 0;
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  let nextPoll;
   const { problem, refresh } = loader(signal, async () => {
     const { props, expire_after_ms, index_builds = {} } = await getData(`${pathOf(bucket)}/props`, [], signal);
     const builds = Object.entries(index_builds).map(([name, maps]) => ` · Building the index ${spell(name)}: ${plural(maps, "map")} read`);
