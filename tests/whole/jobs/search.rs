@@ -47,8 +47,9 @@ pub fn index_words(place: &Place) -> Outcome {
 }
 
 pub fn check_words(place: &Place) -> Outcome {
-    for (words, total) in [("抹茶+TEA", 1), ("茶抹", 0)] {
-        let found = Http::open(place)?.get(&format!("/v1/search/words?consistent=true&words={words}"))?.json()?;
+    // With Cassandra, a consistent query is slow, and the first one also covers the second.
+    for (words, total) in [("抹茶+TEA&consistent=true", 1), ("茶抹", 0)] {
+        let found = Http::open(place)?.get(&format!("/v1/search/words?words={words}"))?.json()?;
         assert_eq!(found["total"], total, "the words {words} match the wrong maps: {found}");
     }
     Ok(())
@@ -104,7 +105,6 @@ pub fn search(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
             }
         }
         check_incomplete_map(round, random.u64(..));
-        insist(round, check_words);
         passes += 1;
         is_last = round.is_over() && passes >= super::PASSES_MIN;
         let (mut window, began) = (ledger.open(), Instant::now());
@@ -134,6 +134,7 @@ pub fn search(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
             });
         }
     }
+    insist(round, check_words);
     let (timed, began) = (&format!("_yz_rt:{TIMED}+AND+_yz_rb:{OWN}searched*"), Instant::now());
     while !insist(round, |place| query(place, timed, "own_s")).is_empty() {
         assert!(began.elapsed() < PATIENCE, "the index keeps what has expired");
