@@ -17,6 +17,9 @@ use crate::domain::tag::Tag;
 /// A longer text changes its owner, and is not copied.
 const COPIED_BYTES_MAX: usize = 64 * 1024;
 
+/// Enough for a small map with its type and context.
+const TYPICAL_BYTES: usize = 512;
+
 /// Bytes as text if they are, and otherwise as `{"base64": "…"}`.
 pub(crate) fn bytes(value: &[u8]) -> Json {
     std::str::from_utf8(value).map_or_else(|_| json!({ "base64": base64(value) }), Json::from)
@@ -49,7 +52,7 @@ pub(crate) struct JsonValue {
 impl JsonValue {
     /// A value with a size limit in bytes.
     pub(crate) fn new(kind: Kind, dialect: Dialect, size_bytes_max: usize) -> Self {
-        let (written, open) = Default::default();
+        let (written, open) = (Vec::with_capacity(TYPICAL_BYTES), Vec::new());
         let mut value = Self {
             written,
             dialect,

@@ -96,7 +96,8 @@ impl Query {
     /// `None` if the map does not match.
     pub(crate) fn position(&self, plan: &Plan, key: Bytes, cells: &LiveCells, now: Time) -> Option<Position> {
         self.conditions.check(cells, || now).ok()?;
-        let values: Vec<u8> = plan.order.0.iter().flat_map(|field| component::of_field(&field.path, cells)).collect();
+        let components = plan.order.0.iter().map(|field| component::of_field(&field.path, cells));
+        let values = components.reduce(|first, next| [first, next].concat()).unwrap_or_default();
         Some(Position { values: values.into(), key })
     }
 

@@ -127,7 +127,7 @@ pub(super) struct Known {
     pub(super) version: u64,
     /// Most requests look up their type, so this has a faster hash function.
     pub(super) types: HashMap<Bytes, TypeRecord, ahash::RandomState>,
-    pub(super) buckets: HashMap<BucketName, BucketEntry>,
+    pub(super) buckets: HashMap<BucketName, BucketEntry, ahash::RandomState>,
     /// The [epochs](super::epochs) in the records of types and buckets.
     pub(super) type_epochs: HashMap<Bytes, u64>,
     pub(super) bucket_epochs: HashMap<BucketName, u64>,
@@ -316,7 +316,7 @@ impl Known {
     }
 }
 
-fn set<K: Clone + Eq + Hash, V>(map: &mut HashMap<K, V>, key: &K, value: Option<V>) {
+fn set<K: Clone + Eq + Hash, V>(map: &mut HashMap<K, V, impl std::hash::BuildHasher>, key: &K, value: Option<V>) {
     match value {
         Some(value) => map.insert(key.clone(), value),
         None => map.remove(key),

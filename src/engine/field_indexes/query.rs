@@ -1,8 +1,9 @@
 //! Runs a query. An index only suggests candidates: a map's own values decide whether it matches, and where it belongs.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
+use ahash::{HashMap, HashMapExt};
 use bytes::Bytes;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_128;
@@ -150,7 +151,7 @@ impl<'a> PlannedQuery<'a> {
             true => Candidates::new(&self.plan, self.query.direction, self.after()),
             false => Candidates::new(&self.plan, Order::Ascending, None),
         };
-        let (pending, found) = Default::default();
+        let (pending, found) = (VecDeque::new(), HashMap::with_capacity(limit));
         QueryPage { of: self, limit, candidates, is_exhausted: false, pending, reached: None, found, read: 0 }
     }
 

@@ -23,6 +23,8 @@ use crate::support::receipt::{Receipt, StoreError};
 const TOGETHER: usize = 16;
 /// Other requests get the thread after so many objects.
 const PER_TURN: usize = 4 * TOGETHER;
+/// The size of a small map in an answer.
+const ITEM_BYTES: usize = 256;
 
 /// The beginning of an answer with the member `objects`, and their number.
 pub(super) struct Values {
@@ -157,6 +159,7 @@ impl Values {
         let (engine, reply_bytes_max) = (&shared.engine, shared.service.reply_size_bytes_max);
         let mut values = Self::new(shared, (place, asked))?;
         let bucket = &place.bucket;
+        values.json.reserve(keys.len().min(PER_TURN) * ITEM_BYTES);
         'all: while values.count < keys.len() {
             let keys = &keys[values.count..];
             let keys = &keys[..engine.small_reads(keys.len().min(TOGETHER), receipt)];

@@ -22,6 +22,7 @@ pub(super) struct Scalars {
 }
 
 impl Scalars {
+    #[inline]
     pub(super) fn leaves(&self) -> impl Iterator<Item = Leaf> + use<> {
         // The libraries of release 0.6.0 marked an ambiguous string with a flag instead of a tag.
         let is_ambiguous = |text: &Option<Bytes>| text.as_ref().is_some_and(|text| Tag::of_string(text).is_some());
@@ -30,15 +31,16 @@ impl Scalars {
         let tag = if is_marked { Some(Tag::String) } else { self.tag };
         let register = self.register.as_ref().map(|text| Leaf::of_register(text.as_ref(), tag));
         let counted = |sum: i128| Leaf::Number(sum.to_string().into());
-        let values = match (register, self.counter) {
-            (Some(Leaf::Null), Some(counter)) => [Some(counted(counter)), None],
+        let (mut first, mut second) = match (register, self.counter) {
+            (Some(Leaf::Null), Some(counter)) => (Some(counted(counter)), None),
             (Some(Leaf::Number(base)), Some(counter)) if counter != 0 => {
-                [Some(Leaf::Number(Decimal::add(&base, counter.to_string().as_bytes()).into())), None]
+                (Some(Leaf::Number(Decimal::add(&base, counter.to_string().as_bytes()).into())), None)
             }
-            (number @ Some(Leaf::Number(_)), _) => [number, None],
-            (register, counter) => [register, counter.map(counted)],
+            (number @ Some(Leaf::Number(_)), _) => (number, None),
+            (register, counter) => (register, counter.map(counted)),
         };
-        values.into_iter().chain([self.flag.filter(|_| !is_marked).map(Leaf::Boolean)]).flatten()
+        let mut flag = self.flag.filter(|_| !is_marked);
+        std::iter::from_fn(move || first.take().or_else(|| second.take()).or_else(|| flag.take().map(Leaf::Boolean)))
     }
 }
 

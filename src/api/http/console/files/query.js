@@ -68,7 +68,9 @@ export function queryView(route, signal) {
   const { problem, refresh } = loader(signal, async () => {
     if (!conditions.firstChild) fill(conditions, ...conditionRows(route));
     const { field, order } = sortOf(route);
-    const body = { where: conditionsOf(route), sort: field ? [field] : [], reverse: order === "descending", after };
+    // In a list, the server accepts any name.
+    const where = conditionsOf(route).map((condition) => ({ ...condition, field: [condition.field].flat() }));
+    const body = { where, sort: field ? [[field]] : [], reverse: order === "descending", after };
     const page = await postQuery(`${pathOf(names)}/query?value_bytes_max=${VALUE_BYTES_MAX}`, body, signal);
     table.show(page.objects, "query");
     empty.hidden = page.objects.length > 0 || page.next !== null;
