@@ -6,10 +6,11 @@
 //! this batch. A rejected write would leave its number unused, so it stores a *placeholder* there if more writes follow.
 //! A retry of the rejected write finds the placeholder and fails, because it must not run after those later writes.
 
-use std::collections::HashMap;
 use std::sync::OnceLock;
 
+use ahash::HashMap;
 use bytes::Bytes;
+use tokio::runtime::Handle;
 use tokio::task::consume_budget;
 
 use super::{Engine, EngineError, Guarantees, Turn, UpdatedObject, WriteRequest, decode_aside};
@@ -21,6 +22,24 @@ use crate::support::receipt::Receipt;
 
 /// The number of writes that run concurrently.
 const WRITES_TOGETHER: usize = 16;
+
+/// A part of a batch that runs on another thread has at least this many writes.
+const PART_WRITES_MIN: usize = 64;
+const PARTS_MAX: usize = 4;
+
+impl Engine {
+    /// The size of the consecutive parts of a batch that may run in parallel, as batches of their own.
+    pub(crate) fn batch_part_size(&self, bucket: &BucketName, keys: Vec<&Bytes>) -> usize {
+        let workers = Handle::current().metrics().num_workers();
+        let size = keys.len().div_ceil((keys.len() / PART_WRITES_MIN).clamp(1, workers.min(PARTS_MAX)));
+        let mut parts = HashMap::default();
+        let mut are_apart =
+            || keys.iter().enumerate().all(|(at, key)| *parts.entry(key).or_insert(at / size) == at / size);
+        // With a unique index, the outcome of a write depends on the earlier writes to other maps.
+        let is_independent = || self.buckets().props(bucket).is_some_and(|props| !props.has_unique_index());
+        if size < keys.len() && is_independent() && are_apart() { size } else { keys.len() }
+    }
+}
 
 /// The writes of a batch, which a front end parses only when they run.
 pub(crate) trait BatchWrites: Sync {
@@ -98,7 +117,7 @@ impl<'a, W: BatchWrites> Batch<'a, W> {
             // Otherwise, a second transfer with the same key would replay the first debit and credit another account.
             key.batch = Some(entries.iter().fold(&mut Fingerprint::new(), |hash, it| hash.bytes(&it.key)).finish());
         }
-        let mut sequences = HashMap::new();
+        let mut sequences = HashMap::with_capacity_and_hasher(entries.len(), Default::default());
         let number = |entry: BatchEntry| {
             let new = Sequence { length: 0, refusal: OnceLock::new() };
             let sequence = sequences.entry(entry.key.clone()).or_insert(new);

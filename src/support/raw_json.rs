@@ -2,6 +2,7 @@
 //!
 //! This does without serde_json's feature `raw_value`, which gives one key a special meaning in all JSON that is parsed.
 
+use std::borrow::Cow;
 use std::iter::from_fn;
 
 use serde::de::IgnoredAny;
@@ -23,13 +24,19 @@ impl<'a> Raw<'a> {
 
     /// The content of a string.
     pub(crate) fn string(self) -> Option<String> {
-        self.0.starts_with('"').then(|| serde_json::from_str(self.0).ok()).flatten()
+        self.content().map(Cow::into_owned)
+    }
+
+    /// The same, without a copy unless the string has escapes.
+    pub(crate) fn content(self) -> Option<Cow<'a, str>> {
+        let inside = self.0.strip_prefix('"')?.strip_suffix('"')?;
+        if inside.contains('\\') { serde_json::from_str(self.0).ok().map(Cow::Owned) } else { Some(inside.into()) }
     }
 
     /// Whether it is this string.
     pub(crate) fn is(self, word: &str) -> bool {
         // No character takes more than six bytes for each of its own.
-        self.0.len() <= 2 + 6 * word.len() && self.string().is_some_and(|string| string == word)
+        self.0.len() <= 2 + 6 * word.len() && self.content().is_some_and(|string| string == word)
     }
 
     pub(crate) fn is_null(self) -> bool {
@@ -49,7 +56,8 @@ impl<'a> Raw<'a> {
 
     /// The text of an object without the members that `take` takes.
     pub(crate) fn without(self, mut take: impl FnMut(Self, Self) -> bool) -> String {
-        let mut rest = String::from('{');
+        let mut rest = String::with_capacity(self.0.len());
+        rest.push('{');
         for (name, value) in self.members().into_iter().flatten().filter(|(name, value)| !take(*name, *value)) {
             rest.extend([if rest.len() > 1 { "," } else { "" }, name.0, ":", value.0]);
         }

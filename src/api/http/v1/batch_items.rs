@@ -26,10 +26,10 @@ const OWN: [&str; 7] = ["key", "bucket_type", "bucket", "delete", "if_match", "i
 
 /// Reads a body that contains a list, and optionally the boolean `switches`.
 pub(super) fn list<'a, T, const N: usize>(
-    body: &'a [u8],
+    body: &'a Bytes,
     name: &str,
     switches: [&str; N],
-    mut read: impl FnMut(Raw<'a>) -> Result<T, Mismatch>,
+    mut read: impl FnMut(Raw<'a>, &Bytes) -> Result<T, Mismatch>,
 ) -> Result<(Vec<T>, [bool; N]), Problem> {
     let over_limit = || {
         Problem::new(
@@ -57,10 +57,12 @@ pub(super) fn list<'a, T, const N: usize>(
             }
         }
         let items = list.and_then(Raw::items).ok_or_else(wrong_shape)?;
-        let item = |(index, item): (usize, _)| match index {
-            LIMIT_MAX => Err(over_limit()),
-            _ => Ok(read(item).map_err(|error| error.within(index.to_string().as_bytes()).within(name.as_bytes()))?),
-        };
+        let item =
+            |(index, item): (usize, _)| match index {
+                LIMIT_MAX => Err(over_limit()),
+                _ => Ok(read(item, body)
+                    .map_err(|error| error.within(index.to_string().as_bytes()).within(name.as_bytes()))?),
+            };
         Ok((items.enumerate().map(item).collect::<Result<_, _>>()?, values.map(|value| value == Some(true))))
     })
 }
@@ -74,11 +76,11 @@ pub(super) struct Target {
 
 impl Target {
     /// Reads an item of a batch read, which is a key or an object that names one.
-    pub(super) fn read(item: Raw<'_>) -> Result<Self, Mismatch> {
+    pub(super) fn read(item: Raw<'_>, batch: &Bytes) -> Result<Self, Mismatch> {
         if !item.members().is_some_and(|mut members| members.any(|(name, _)| name.is("key"))) {
             return Ok(Self { key: raw_bytes(item)?, bucket_type: None, bucket: None });
         }
-        let Item { target, own, body, .. } = Item::read(item)?;
+        let Item { target, own, body, .. } = Item::read(item, batch)?;
         if body != "{}" || own[3..].iter().any(Option::is_some) {
             return Err("may contain only `key`, `bucket_type` and `bucket`".into());
         }
@@ -104,27 +106,33 @@ impl Target {
 }
 
 /// A write of a batch.
-pub(super) struct Item<'a> {
+pub(super) struct Item {
     pub(super) target: Target,
     /// The members with the names of [`OWN`].
-    own: [Option<Raw<'a>>; OWN.len()],
+    own: [Option<Bytes>; OWN.len()],
     /// The body of its single request.
     pub(super) body: String,
     has_value: bool,
     /// Whether it has a condition, and neither a value nor an operation.
     has_only_conditions: bool,
-    json: Raw<'a>,
+    json: Bytes,
 }
 
-impl<'a> Item<'a> {
-    pub(super) fn read(item: Raw<'a>) -> Result<Self, Mismatch> {
+/// Parses again what was parsed before.
+fn raw(json: &Bytes) -> Option<Raw<'_>> {
+    Raw::new(str::from_utf8(json).ok()?).ok()
+}
+
+impl Item {
+    /// `item` is a part of `batch`.
+    pub(super) fn read(item: Raw<'_>, batch: &Bytes) -> Result<Self, Mismatch> {
         let mut own = [None; OWN.len()];
         let mut twice = None;
         let mut has_value = false;
         let mut has_condition = false;
         let mut has_change = false;
         let body = item.without(|name, value| {
-            let name = name.string().unwrap_or_default();
+            let name = name.content().unwrap_or_default();
             has_value |= name == "value" || name == "json";
             has_condition |= matches!(&*name, "require" | "if_match" | "if_none_match") && !value.is_null();
             let Some(at) = OWN.iter().position(|own| name == *own) else {
@@ -147,16 +155,17 @@ impl<'a> Item<'a> {
             bucket: optional(bucket, "bucket")?,
         };
         let has_only_conditions = has_condition && !has_change && delete.is_none();
-        Ok(Self { target, own, body, has_value, has_only_conditions, json: item })
+        let shared = |raw: Raw<'_>| batch.slice_ref(raw.text().as_bytes());
+        Ok(Self { target, own: own.map(|it| it.map(shared)), body, has_value, has_only_conditions, json: shared(item) })
     }
 
     pub(super) fn digest(&self) -> u64 {
-        decode_aside(self.json.text().len(), || digest(self.json, DIGEST_DEPTH_MAX))
+        decode_aside(self.json.len(), || raw(&self.json).map_or(0, |json| digest(json, DIGEST_DEPTH_MAX)))
     }
 
     pub(super) fn has_idempotency_key(&self) -> bool {
-        let [.., key] = self.own;
-        key.is_some_and(|key| !key.is_null())
+        let [.., key] = &self.own;
+        key.as_ref().is_some_and(|key| key != "null")
     }
 
     /// The kind of write, if the client may make it.
@@ -164,10 +173,10 @@ impl<'a> Item<'a> {
         if self.has_only_conditions {
             return require(access, READ, name).and_then(|()| Write::check(name));
         }
-        let [_, _, _, delete, ..] = self.own;
+        let [_, _, _, delete, ..] = &self.own;
         require(access, Need::OnBucket(if delete.is_some() { Permission::DELETE } else { Permission::PUT }), name)?;
-        match delete.map(Raw::text) {
-            Some("true") => Ok(Write::Delete(None)),
+        match delete.as_deref() {
+            Some(b"true") => Ok(Write::Delete(None)),
             Some(_) => Err(Mismatch::from("must be true").within(b"delete").into()),
             None if self.has_value => Write::put(shared, name),
             None => Write::update(shared, name),
@@ -178,8 +187,10 @@ impl<'a> Item<'a> {
         let text = |at: usize| {
             let no_text = || Mismatch::from("must be a string").within(OWN[at].as_bytes());
             self.own[at]
+                .as_ref()
+                .and_then(raw)
                 .filter(|member| !member.is_null())
-                .map(|member| member.string().ok_or_else(no_text))
+                .map(|member| member.content().ok_or_else(no_text))
                 .transpose()
         };
         let [if_match, if_none_match, idempotency_key] = [4, 5, 6].map(text);

@@ -1,5 +1,7 @@
 //! Requests that name many keys. Unless they are atomic, each key is read or written as if by a request of its own.
 
+use std::sync::Arc;
+
 use hyper::StatusCode;
 
 use super::batch_items::{Item, Target, list};
@@ -13,12 +15,16 @@ use super::writes::refusal;
 use crate::api::http::api::ApiError;
 use crate::api::http::problem::{Code, Problem};
 use crate::api::http::response::{self, Response};
-use crate::domain::key::ObjectName;
+use crate::api::json::text::enclosed;
+use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::precondition::Unmet;
 use crate::engine::{
     Batch, BatchEntry, BatchError, BatchResult, BatchWrites, Guarantees, Turn, WriteRequest, text_elements,
 };
 use crate::security::Access;
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::task::{self, Panicked};
+use crate::support::telemetry::work;
 
 pub(super) async fn get(mut call: Call<'_, '_>) -> Result<Response, Problem> {
     let body = call.json_body().await?;
@@ -55,7 +61,7 @@ pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
     }
     call.engine.data_type_bucket(&call.name.bucket)?;
     let body = call.json_body().await?;
-    let (items, [stops_on_failure, is_atomic]) = list(&body, "writes", ["stop_on_failure", "atomic"], Item::read)?;
+    let (mut items, [stops_on_failure, is_atomic]) = list(&body, "writes", ["stop_on_failure", "atomic"], Item::read)?;
     call.exchange.held.note_batch_keys(items.iter().map(|item| item.target.name(&call.name.bucket)));
     if stops_on_failure && is_atomic {
         return Err(Problem::new(Code::INVALID, "a batch cannot have both `atomic` and `stop_on_failure`"));
@@ -67,60 +73,109 @@ pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
         return transactions::write(call, &items, &body).await;
     }
     let Call { api, name, parameters, guarantees, access, receipt, exchange, .. } = call;
-    let entry = |item: &Item<'_>| BatchEntry {
-        key: item.target.key.clone(),
-        size_bytes: item.body.len(),
-        has_own_key: item.has_idempotency_key(),
-    };
-    let writes = (
-        &Items { shared: &api.shared, parameters: &parameters, access: &access, items: &items },
-        items.iter().map(entry).collect(),
-    );
     let guarantees = Guarantees { returns_object: parameters.returns_body, ..guarantees.clone() };
-    let mut batch = Batch::new(&api.shared.engine, &name.bucket, writes, guarantees, stops_on_failure);
-
-    let (mut json, mut rest) = (b"{\"results\":[".to_vec(), items.iter());
-    let mut are_all_replayed = !items.is_empty();
-    while rest.len() > 0 {
-        for (result, Item { target, .. }) in batch.next(receipt).await.into_iter().zip(&mut rest) {
-            let (mut made, of_item) = match result {
-                BatchResult::Attempted(attempt) => attempt,
-                BatchResult::Skipped(failed) => {
-                    let detail = format!("this write was not attempted, because writes[{failed}] failed");
-                    push_result(&mut json, &target.key, false, Err(Problem::new(Code::SKIPPED, detail)));
-                    continue;
-                }
-            };
-            let updated = made.as_mut().ok().map(Option::take).filter(|_| parameters.returns_body);
-            let made = made.map(drop).map_err(|problem| {
-                exchange.held.note_failed_part(&problem, problem.severity());
-                if of_item.is_applied() { problem.after_write() } else { problem }
-            });
-            push_result(&mut json, &target.key, of_item.is_replayed(), made);
-            are_all_replayed &= of_item.is_replayed();
-            receipt.absorb(of_item);
-            if let Some(updated) = updated {
-                let returned = updated.map_or(Returned::Current, Returned::Updated);
-                push_object(&mut json, &api.shared, (&target.name(&name.bucket), &parameters), returned, receipt).await;
-            }
-        }
-        tokio::task::yield_now().await;
+    let keys = items.iter().map(|item| &item.target.key);
+    let part_items = match stops_on_failure || parameters.returns_body {
+        true => items.len(),
+        false => api.shared.engine.batch_part_size(&name.bucket, keys.collect()),
+    };
+    let part = |items| Part {
+        shared: api.shared.clone(),
+        bucket: name.bucket.clone(),
+        parameters: parameters.clone(),
+        guarantees: guarantees.clone(),
+        access: access.clone(),
+        stops_on_failure,
+        items,
+    };
+    let mut others = Vec::new();
+    while items.len() > part_items {
+        let part = part(items.split_off((items.len() - 1) / part_items * part_items));
+        others.push(task::spawn(
+            "a part of a batch",
+            work::for_task(async move {
+                let mut receipt = Receipt::default();
+                (part.run(&mut receipt).await, receipt)
+            }),
+        ));
     }
-    if are_all_replayed {
+    let mut all = part(items).run(receipt).await;
+    for other in others.into_iter().rev() {
+        let ((results, of_part), of_task) = other.await.map_err(|_| Problem::from(Panicked))?;
+        work::take(of_task);
+        receipt.absorb(of_part);
+        all.json.push(b',');
+        all.json.extend(&results.json[1..]);
+        all.failures.extend(results.failures);
+        all.are_replayed &= results.are_replayed;
+    }
+    all.failures.iter().for_each(|problem| exchange.held.note_failed_part(problem, problem.severity()));
+    if all.are_replayed {
         receipt.note_replayed();
     }
-    json.extend(b"]}\n");
-    Ok(response::json(StatusCode::OK, json))
+    Ok(response::json(StatusCode::OK, enclosed(br#"{"results":"#, all.json, b"]}\n")))
 }
 
-struct Items<'a> {
-    shared: &'a Shared,
-    parameters: &'a Parameters,
-    access: &'a Access,
-    items: &'a [Item<'a>],
+/// Consecutive writes of a batch that is not atomic. Each part runs in a task of its own.
+struct Part {
+    shared: Arc<Shared>,
+    bucket: BucketName,
+    parameters: Parameters,
+    guarantees: Guarantees,
+    access: Access,
+    stops_on_failure: bool,
+    items: Vec<Item>,
 }
 
-impl BatchWrites for Items<'_> {
+struct Results {
+    /// A list without its closing bracket.
+    json: Vec<u8>,
+    failures: Vec<Problem>,
+    are_replayed: bool,
+}
+
+impl Part {
+    async fn run(&self, receipt: &mut Receipt) -> Results {
+        let Self { shared, bucket, parameters, items, .. } = self;
+        let entry = |item: &Item| BatchEntry {
+            key: item.target.key.clone(),
+            size_bytes: item.body.len(),
+            has_own_key: item.has_idempotency_key(),
+        };
+        let writes = (self, items.iter().map(entry).collect());
+        let mut batch = Batch::new(&shared.engine, bucket, writes, self.guarantees.clone(), self.stops_on_failure);
+        let mut results = Results { json: b"[".to_vec(), failures: Vec::new(), are_replayed: !items.is_empty() };
+        let (json, mut rest) = (&mut results.json, items.iter());
+        while rest.len() > 0 {
+            for (result, Item { target, .. }) in batch.next(receipt).await.into_iter().zip(&mut rest) {
+                let (mut made, of_item) = match result {
+                    BatchResult::Attempted(attempt) => attempt,
+                    BatchResult::Skipped(failed) => {
+                        let detail = format!("this write was not attempted, because writes[{failed}] failed");
+                        push_result(json, &target.key, false, Err(Problem::new(Code::SKIPPED, detail)));
+                        continue;
+                    }
+                };
+                let updated = made.as_mut().ok().map(Option::take).filter(|_| parameters.returns_body);
+                let made = made.map(drop).map_err(|problem| {
+                    results.failures.push(problem.clone());
+                    if of_item.is_applied() { problem.after_write() } else { problem }
+                });
+                push_result(json, &target.key, of_item.is_replayed(), made);
+                results.are_replayed &= of_item.is_replayed();
+                receipt.absorb(of_item);
+                if let Some(updated) = updated {
+                    let returned = updated.map_or(Returned::Current, Returned::Updated);
+                    push_object(json, shared, (&target.name(bucket), parameters), returned, receipt).await;
+                }
+            }
+            tokio::task::yield_now().await;
+        }
+        results
+    }
+}
+
+impl BatchWrites for Part {
     type Error = Problem;
 
     async fn parse(
@@ -131,9 +186,9 @@ impl BatchWrites for Items<'_> {
     ) -> Result<(WriteRequest, Turn), Problem> {
         let (item, body) = (&self.items[at], self.items[at].body.as_bytes());
         item.target.check_own_bucket()?;
-        let (write, guarantees) = (item.write(self.shared, self.access, name)?, item.guarantees(of_batch)?);
+        let (write, guarantees) = (item.write(&self.shared, &self.access, name)?, item.guarantees(of_batch)?);
         let turn = self.shared.engine.turn_to_decode(text_elements(body)).await?;
-        Ok((write.parse((self.shared, self.parameters), self.access, name, body, guarantees)?, turn))
+        Ok((write.parse((&self.shared, &self.parameters), &self.access, name, body, guarantees)?, turn))
     }
 
     fn digest(&self, at: usize) -> u64 {

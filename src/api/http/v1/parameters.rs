@@ -205,7 +205,7 @@ impl Parameter {
 }
 
 /// The parameters of a request.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Parameters {
     pub(super) prefix: Bytes,
     pub(super) after: Option<Bytes>,

@@ -12,7 +12,7 @@ use crate::api::http::response::{self, Response};
 use crate::domain::key::ObjectName;
 use crate::engine::{Aborted, Guarantees, TRANSACTION_OBJECTS_MAX, TransactionWrites, WriteRequest, text_elements};
 
-pub(super) async fn write(call: Call<'_, '_>, items: &[Item<'_>], body: &[u8]) -> Result<Response, Problem> {
+pub(super) async fn write(call: Call<'_, '_>, items: &[Item], body: &[u8]) -> Result<Response, Problem> {
     call.engine.check_transactions()?;
     if items.len() > TRANSACTION_OBJECTS_MAX {
         let detail = format!("a transaction is limited to {TRANSACTION_OBJECTS_MAX} objects");
@@ -57,7 +57,7 @@ fn problem(Aborted { entry, reason }: Aborted, lack_contexts: &[bool]) -> Proble
 
 fn parse(
     Call { api, access, parameters, guarantees, .. }: &Call<'_, '_>,
-    item: &Item<'_>,
+    item: &Item,
     name: &ObjectName,
     earlier: &[ObjectName],
 ) -> Result<WriteRequest, Problem> {
