@@ -4,14 +4,17 @@
 use std::future::ready;
 use std::ops::ControlFlow;
 
+use ahash::HashMap;
+
 use super::cell_rows::CellRows;
 use super::floors::{floor_at, floors_above};
 use super::header::Header;
-use crate::domain::cell::{Cell, CellKey, Element, Path};
+use crate::domain::cell::{Cell, CellKey, Element, FieldName, Path};
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
 use crate::domain::dot::{Dot, Time};
 use crate::domain::floor::{Floor, FloorTarget};
+use crate::domain::selection::Selection;
 use crate::store::embedded::row_key::{self, DAMAGED_CELL};
 use crate::store::embedded::row_value;
 use crate::store::embedded::tree::layers::{Gate, TreeView};
@@ -91,6 +94,50 @@ impl LiveScan {
             None => Ok(ControlFlow::Continue(())),
         })
     }
+}
+
+/// Finds the cells of many [names](Selection::Name) with one scan of the object. Returns `None` if there are few such
+/// selections, or if the object is so large that lookups cost less.
+pub(super) fn cells_of_names(
+    view: &TreeView,
+    header: &Header,
+    selections: &[Selection],
+) -> Result<Option<Vec<Cell>>, StoreError> {
+    const NAMES_MIN: usize = 32;
+    /// The lookups for one name take longer than a scan of so many bytes.
+    const BYTES_PER_NAME: usize = 1024;
+
+    fn place(path: &Path) -> Option<(&[FieldName], &[u8])> {
+        path.fields().split_last().map(|(last, map)| (map, &last.name[..]))
+    }
+    if selections.len() < NAMES_MIN {
+        return Ok(None);
+    }
+    let names: HashMap<_, _> = selections
+        .iter()
+        .filter_map(
+            |selection| if let Selection::Name(path) = selection { Some((place(path)?, selection)) } else { None },
+        )
+        .collect();
+    if names.len() < NAMES_MIN {
+        return Ok(None);
+    }
+    let (mut scan, mut cells) = (LiveScan::new(view, header, Path::root(), None)?, Vec::with_capacity(2 * names.len()));
+    let mut bytes_left = names.len() * BYTES_PER_NAME;
+    scan.rows.gate.bytes_max = bytes_left;
+    let LiveScan { rows, filter } = &mut scan;
+    let flow = rows.visit(|key, value| {
+        let Some(left) = bytes_left.checked_sub(key.len() + value.len()) else { return Ok(ControlFlow::Break(())) };
+        bytes_left = left;
+        if let Some(cell) = filter.live(key, value)?
+            && let Some(selection) = place(cell.path).and_then(|place| names.get(&place))
+        {
+            cells.extend(Some(cell.to_cell()?).filter(|cell| selection.takes(&cell.key)));
+        }
+        Ok(ControlFlow::Continue(()))
+    });
+    // Damage elsewhere in the object must not fail this read.
+    Ok(matches!(flow, Ok(ControlFlow::Continue(()))).then_some(cells))
 }
 
 /// Counts the rows of a page.

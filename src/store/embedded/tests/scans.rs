@@ -30,6 +30,7 @@ fn write(tree: &Tree, numbers: impl Iterator<Item = usize>, value: Option<Bytes>
         let mut bulk = BulkBuilder::default();
         rows.iter().for_each(|(key, value)| bulk.push(key, value.as_deref()));
         changes = Changes { bulks: vec![bulk.finish()], ..Changes::default() };
+        changes.replaced = tree.active().bulks_within(&changes.bulks);
     }
     tree.write(&tree.active(), changes, LogPosition(tree.last_sequence().0 + 1));
     rows
@@ -63,6 +64,18 @@ impl Scan {
             row.is_none()
         })
     }
+}
+
+#[test]
+fn a_scan_does_not_step_over_bulks_that_were_rewritten() {
+    let Bench { tree, dir: _dir, .. } = &Bench::new();
+    let visits = [1, 14].map(|rewrites| {
+        (0..rewrites).for_each(|_| drop(write(tree, 0..KEYS, Some(key(rewrites)), true)));
+        VISITED_ROWS.take();
+        tree.view().visit(Range::prefix(b"k"), |_, _| Ok(std::ops::ControlFlow::Continue(()))).unwrap();
+        VISITED_ROWS.take()
+    });
+    assert_eq!(visits[0], visits[1]);
 }
 
 #[test]

@@ -165,6 +165,9 @@ impl Batch {
             unread => Changes::with_bulks(self.changed, unread.unwrap_or_default()),
         };
         changes.last = self.last;
+        if !changes.bulks.is_empty() {
+            changes.replaced = self.view.layers().active.bulks_within(&changes.bulks);
+        }
         let deleted_last = changes.last.as_ref().filter(|(_, value)| value.is_none()).map(|(key, _)| key);
         let transient = if changes.rows.is_empty() && deleted_last.is_none() {
             Vec::new()

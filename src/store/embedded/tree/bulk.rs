@@ -262,6 +262,16 @@ impl Bulk {
         ends_before || begins_behind
     }
 
+    /// Whether this bulk has every key of another. The time for this depends only on the size of this bulk.
+    pub(super) fn has_keys_of(&self, other: &Self) -> bool {
+        let mut own = self.rows.slots.iter().map(|slot| self.rows.key(slot, &self.bytes));
+        let mut is_next =
+            |key| own.by_ref().map(|own| compare(own, key)).find(|order| order.is_ge()) == Some(Ordering::Equal);
+        let is_inside =
+            matches!((&self.ends, &other.ends), (Some(own), Some(other)) if own.0 <= other.0 && other.1 <= own.1);
+        is_inside && other.rows.slots.iter().all(|slot| is_next(other.rows.key(slot, &other.bytes)))
+    }
+
     /// The value of a row in this bulk. The inner `None` means that the row is deleted.
     pub(crate) fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
         if self.is_apart(Bound::Included(key), Bound::Included(key)) {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::mem;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -31,11 +32,13 @@ pub(crate) struct Changes {
     pub(crate) last: Option<ChangedRow>,
     /// Rows that are written in bulk. Each row is in only one of these bulks, and not among the others.
     pub(crate) bulks: Vec<Bulk>,
+    /// Earlier bulks of which these replace every row.
+    pub(crate) replaced: Vec<Arc<Bulk>>,
 }
 
 impl From<ChangedRows> for Changes {
     fn from(rows: ChangedRows) -> Self {
-        Self { rows, last: None, bulks: Vec::new() }
+        Self { rows, ..Self::default() }
     }
 }
 
@@ -60,7 +63,7 @@ impl Changes {
             rows.extend(unread.iter());
         }
         if rows.len() <= ROWS_ONE_BY_ONE_MAX {
-            return Self { rows, last: None, bulks };
+            return Self { rows, bulks, ..Self::default() };
         }
         let mut aside = ChangedRows::new();
         let mut many = mem::take(&mut rows);
@@ -77,6 +80,6 @@ impl Changes {
             of_table.into_iter().for_each(|(key, value)| bulk.push(&key, value.as_deref()));
             bulks.push(bulk.finish());
         }
-        Self { rows: aside, last: None, bulks }
+        Self { rows: aside, bulks, ..Self::default() }
     }
 }

@@ -83,10 +83,9 @@ impl<'a> Cursors<'a> {
 
     /// Steps over the next row, in all its versions.
     pub(super) fn advance(&mut self) {
-        while matches!(&self.cursors[..], [first, older, ..] if *first.key() == *older.key()) {
-            self.step(1);
-        }
-        self.step(0);
+        let older = self.cursors[1..].iter().take_while(|older| *older.key() == *self.cursors[0].key()).count();
+        // From the oldest on, cursors that meet at the next key too are already in order.
+        (0..=older).rev().for_each(|at| self.step(at));
     }
 
     fn step(&mut self, at: usize) {

@@ -110,13 +110,16 @@ pub(super) fn write_rows(
     sequence: SequenceNumber,
     position: LogPosition,
 ) {
-    let Changes { rows, last, bulks } = changes;
+    let Changes { rows, last, bulks, replaced } = changes;
     for bulk in bulks {
         counters.note_bulk(&bulk.counts);
         if bulk.counts.put > 0 {
             empty_ranges.note_bulk(&bulk, sequence);
         }
         active.link(bulk, sequence, position);
+    }
+    if !replaced.is_empty() {
+        active.hide(&replaced, sequence);
     }
     let write = |(key, value): (Bytes, Option<Bytes>)| {
         match &value {

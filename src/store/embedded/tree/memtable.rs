@@ -71,9 +71,15 @@ pub(super) struct Linked {
     pub(super) bulk: Arc<Bulk>,
     pub(super) sequence: SequenceNumber,
     pub(super) position: LogPosition,
+    /// The write that has replaced all its rows.
+    replaced_at: Option<SequenceNumber>,
 }
 
 impl Linked {
+    fn is_visible(&self, sequence: SequenceNumber) -> bool {
+        self.sequence <= sequence && self.replaced_at.is_none_or(|replaced_at| sequence < replaced_at)
+    }
+
     fn version(&self, value: Option<Bytes>) -> Version {
         Version { sequence: self.sequence, position: self.position, value }
     }
@@ -257,16 +263,41 @@ impl Memtable {
     /// Adds the rows of a bulk. The time for this does not depend on their number. No other change with the same
     /// sequence number may write one of these rows.
     pub(crate) fn link(&self, bulk: Bulk, sequence: SequenceNumber, position: LogPosition) {
-        self.grow(bulk.size_bytes());
+        self.bulk_sizes(&bulk).into_iter().for_each(|(total, part)| _ = total.fetch_add(part, Ordering::Relaxed));
+        self.change_bulks(|bulks| bulks.push(Linked { bulk: Arc::new(bulk), sequence, position, replaced_at: None }));
+    }
+
+    /// What a bulk adds to the memtable's totals.
+    fn bulk_sizes(&self, bulk: &Bulk) -> [(&AtomicUsize, usize); 4] {
         let shared_bytes = (bulk.counts.put_bytes + bulk.counts.deleted_bytes).saturating_sub(bulk.size_bytes());
-        self.shared_bytes.fetch_add(shared_bytes, Ordering::Relaxed);
-        self.pinned_bytes.fetch_add(bulk.counts.pinned_bytes, Ordering::Relaxed);
-        self.deletes.fetch_add(bulk.counts.deleted, Ordering::Relaxed);
+        [
+            (&self.size_bytes, bulk.size_bytes()),
+            (&self.shared_bytes, shared_bytes),
+            (&self.pinned_bytes, bulk.counts.pinned_bytes),
+            (&self.deletes, bulk.counts.deleted),
+        ]
+    }
+
+    fn change_bulks(&self, change: impl FnOnce(&mut Vec<Linked>)) {
         let mut bulks = Vec::clone(&self.bulks());
-        bulks.push(Linked { bulk: Arc::new(bulk), sequence, position });
-        // This count changes before readers can see the bulk.
+        change(&mut bulks);
+        // This count changes before readers can see a new bulk.
         self.bulk_count.store(bulks.len(), Ordering::Relaxed);
         *self.bulks.write() = Arc::new(bulks);
+    }
+
+    /// The bulks whose keys are all in one of the given bulks.
+    pub(crate) fn bulks_within(&self, newer: &[Bulk]) -> Vec<Arc<Bulk>> {
+        let is_within = |it: &&Linked| it.replaced_at.is_none() && newer.iter().any(|new| new.has_keys_of(&it.bulk));
+        self.bulks().iter().filter(is_within).map(|linked| linked.bulk.clone()).collect()
+    }
+
+    /// Hides bulks from the readers of a write that replaces all their rows, so that scans need not step over them.
+    pub(super) fn hide(&self, replaced: &[Arc<Bulk>], sequence: SequenceNumber) {
+        let is_replaced = |linked: &&mut Linked| replaced.iter().any(|bulk| Arc::ptr_eq(bulk, &linked.bulk));
+        self.change_bulks(|bulks| {
+            bulks.iter_mut().filter(is_replaced).for_each(|it| _ = it.replaced_at.get_or_insert(sequence))
+        });
     }
 
     fn bulks(&self) -> Arc<Vec<Linked>> {
@@ -287,7 +318,7 @@ impl Memtable {
         if self.bulk_count() == 0 {
             return ControlFlow::Continue(());
         }
-        self.bulks().iter().rev().filter(|linked| linked.sequence <= sequence).try_for_each(&mut visit)
+        self.bulks().iter().rev().filter(|linked| linked.is_visible(sequence)).try_for_each(&mut visit)
     }
 
     /// Adds to the number of bytes. Only the writer changes it.
@@ -305,6 +336,13 @@ impl Memtable {
             freed_bytes += row.let_go(oldest);
         }
         self.size_bytes.store(self.size_bytes() - freed_bytes, Ordering::Relaxed);
+        let is_unused = |linked: &Linked| linked.replaced_at.is_some_and(|replaced_at| replaced_at <= oldest);
+        if self.bulk_count() > 0 && self.bulks().iter().any(is_unused) {
+            self.change_bulks(|bulks| {
+                let sizes = bulks.extract_if(.., |it| is_unused(it)).flat_map(|linked| self.bulk_sizes(&linked.bulk));
+                sizes.for_each(|(total, part)| _ = total.fetch_sub(part, Ordering::Relaxed));
+            });
+        }
     }
 
     /// The version of a row as of a sequence number, if this memtable has one.
@@ -349,7 +387,7 @@ impl Memtable {
         let listed = self.in_order.range::<[u8], _>(range.bounds()).rev();
         let mut all: Vec<Box<dyn Iterator<Item = _>>> =
             vec![Box::new(listed.filter_map(move |row| Some((row.key().clone(), row.value().at(sequence)?))))];
-        for linked in self.bulks().iter().filter(|linked| linked.sequence <= sequence).cloned() {
+        for linked in self.bulks().iter().filter(|linked| linked.is_visible(sequence)).cloned() {
             let end = match range.bounds().1 {
                 Bound::Included(key) => linked.bulk.position(Bound::Excluded(key)),
                 Bound::Excluded(key) => linked.bulk.position(Bound::Included(key)),
@@ -367,7 +405,8 @@ impl Memtable {
     pub(crate) fn last_versions(&self) -> impl Iterator<Item = (Bytes, Option<Bytes>)> {
         let last = SequenceNumber(u64::MAX);
         let mut rows = self.in_order.iter().filter_map(move |row| Some((row.key().clone(), row.value().at(last)?)));
-        let mut bulks: Vec<_> = self.bulks().iter().map(|linked| (linked.bulk.key(0), 0, linked.clone())).collect();
+        let first_row = |linked: &Linked| linked.is_visible(last).then(|| (linked.bulk.key(0), 0, linked.clone()));
+        let mut bulks: Vec<_> = self.bulks().iter().filter_map(first_row).collect();
         let mut next_row = rows.next();
         iter::from_fn(move || {
             let of_bulks = bulks.iter().filter_map(|(key, ..)| key.as_ref());
