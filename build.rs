@@ -21,6 +21,10 @@ const GRPC: [&str; 5] = [
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");
     println!("cargo:rustc-check-cfg=cfg(fuzzing)");
+    if std::env::var("CARGO_CFG_TARGET_OS")? == "linux" && std::env::var("CARGO_CFG_TARGET_ENV")? == "gnu" {
+        // See `src/process/pread.rs`.
+        println!("cargo:rustc-link-arg-bin=ombak=-Wl,--wrap=pread64");
+    }
     let out_dir = PathBuf::from(std::env::var("OUT_DIR")?);
     let descriptors = protox::compile(RIAK, ["proto"])?;
     std::fs::write(out_dir.join("schema.rs"), schema(&descriptors))?;

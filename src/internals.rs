@@ -13,6 +13,10 @@ pub mod control {
         SOCKET_NAME, SecurityWords, StandbyFeeder, StandbyProgress, StandbyRequest, WireBytes, ask, send,
     };
 }
+#[cfg(target_os = "linux")]
+pub mod disk_reads {
+    pub use crate::support::disk_reads::read_at;
+}
 pub mod domain {
     pub mod atomix {
         pub use crate::domain::atomix::{Condition, MapKey, MapName, Partitions, fnv1a_32};

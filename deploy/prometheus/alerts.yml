@@ -42,6 +42,19 @@ groups:
         annotations:
           summary: "On {{ $labels.instance }}, {{ $value | humanize }} writes are stalled on average."
 
+      - alert: OmbakKeysNearLimit
+        expr: ombak_idempotency_keys > 0.8 * ombak_idempotency_keys_max
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is near its limit on idempotency keys."
+
+      - alert: OmbakExpiryBehind
+        expr: ombak_expiry_delay_seconds > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} removes expired objects {{ $value | humanizeDuration }} late."
+
       - alert: OmbakConnectionLimit
         # At the limit, only metrics_listen can be scraped, so this also fires shortly before. pbc and http share a limit.
         expr: >-

@@ -104,6 +104,19 @@ impl Policy {
         QueueEntry { due_s: due_s.min(latest_s), name: name.clone() }
     }
 
+    /// The entry for an object that has had one before. A deadline can move any number of times, so the time is rounded
+    /// down to one of about twenty values: the further away it is, the more.
+    pub(crate) fn next_entry(&self, name: &ObjectName, end: Duration, now: Duration) -> QueueEntry {
+        let mut entry = self.entry(name, end, now);
+        if self.expiry.has_deadlines() && entry.due_s > now.as_secs() {
+            let phase_s = xxh3_64(&name.key) % HORIZON_S;
+            let (due_s, now_s) = (entry.due_s + phase_s, now.as_secs() + phase_s);
+            let step_bits = (due_s ^ now_s).ilog2();
+            entry.due_s = (due_s >> step_bits << step_bits) - phase_s;
+        }
+        entry
+    }
+
     /// The entry that a write needs because it creates an object or makes it expire earlier. `before` has the cells of
     /// [`Expiry::selections`], if they are known.
     pub(crate) fn entry_for(&self, name: &ObjectName, before: Option<&[Cell]>, delta: &Delta) -> Option<QueueEntry> {
@@ -114,7 +127,10 @@ impl Policy {
         let before = before.unwrap_or_default();
         let end = self.expiry.lifetime_after(before, delta)?.end?;
         let end_before = self.expiry.lifetime_among(before.iter()).and_then(|lifetime| lifetime.end);
-        end_before.is_none_or(|end_before| end < end_before).then(|| self.entry(name, end, now))
+        match end_before {
+            None => Some(self.entry(name, end, now)),
+            Some(end_before) => (end < end_before).then(|| self.next_entry(name, end, now)),
+        }
     }
 }
 
@@ -182,5 +198,27 @@ impl Rules {
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &Rule> {
         self.types.values().chain(self.buckets.values()).map(Arc::as_ref)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn a_moving_deadline_has_few_entries_and_none_is_late() {
+        let expiry = serde_json::from_str(r#"{"ttl": null, "field": {"register": "until"}}"#).unwrap();
+        let name = ObjectName { bucket: BucketName::new(None, "b".into()), key: "k".into() };
+        let (policy, mut due) = (Policy { expiry, margin: Duration::ZERO }, BTreeSet::new());
+        for now_s in (1_800_000_000..).step_by(7).take(100_000) {
+            let end_s = now_s + xxh3_64(&u64::to_be_bytes(now_s)) % HORIZON_S;
+            let entry = policy.next_entry(&name, Duration::from_secs(end_s), Duration::from_secs(now_s));
+            assert!((now_s + 1..=end_s + 1).contains(&entry.due_s));
+            due.insert(entry.due_s);
+            due = due.split_off(&(now_s + 1));
+            assert!(due.len() <= 23, "{due:?}");
+        }
     }
 }

@@ -18,6 +18,12 @@ use super::key::ObjectName;
 use super::precondition::{Preconditions, Tags};
 
 pub(crate) const KEY_BYTES_MAX: usize = 255;
+/// A key whose deadline is at most this far away is *short-lived*, and is kept only until then.
+const SHORT_LIFE_MAX_S: u64 = 300;
+/// A key outlives its deadline by this much, in case the clock is set back or another server takes over.
+pub(crate) const DEADLINE_MARGIN_S: u64 = 10;
+/// Ends the id of a key that has a deadline. The deadline comes just before.
+const DEADLINE_MARK: [u8; 2] = *b"\xde\xad";
 
 /// Why a request cannot have its idempotency key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -32,6 +38,8 @@ pub(crate) enum KeyError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct IdempotencyKey {
     text: Bytes,
+    /// The last Unix second in which the key may be used, if its text begins with `until=SECONDS:`.
+    pub(crate) deadline_s: Option<u32>,
     /// The number of earlier writes to the same object in its request.
     ordinal: u32,
     /// The number of all of them. It tells a part of a batch, whose ordinals are others, from a retry.
@@ -42,9 +50,11 @@ pub(crate) struct IdempotencyKey {
 
 impl IdempotencyKey {
     pub(crate) fn new(text: Bytes) -> Result<Self, KeyError> {
+        let digits = text.strip_prefix(b"until=").and_then(|rest| Some(&rest[..memchr::memchr(b':', rest)?]));
+        let deadline_s = digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
         (1..=KEY_BYTES_MAX)
             .contains(&text.len())
-            .then_some(Self { text, ordinal: 0, writes: 1, batch: None })
+            .then_some(Self { text, deadline_s, ordinal: 0, writes: 1, batch: None })
             .ok_or(KeyError::Length)
     }
 
@@ -66,7 +76,12 @@ impl IdempotencyKey {
             hash.update(part);
         }
         let hash = hash.finalize();
-        std::array::from_fn(|at| hash[at])
+        let mut id: KeyId = std::array::from_fn(|at| hash[at]);
+        if let Some(deadline_s) = self.deadline_s {
+            id[10..14].copy_from_slice(&deadline_s.to_be_bytes());
+            id[14..].copy_from_slice(&DEADLINE_MARK);
+        }
+        id
     }
 }
 
@@ -99,8 +114,16 @@ impl UsedKey {
         self.fingerprint != Self::OF_DOT
     }
 
+    /// The deadline of a short-lived key. About one in 10¹² other keys looks the same by chance.
+    pub(crate) fn short_deadline_s(&self) -> Option<u64> {
+        let deadline_s = u32::from_be_bytes(*self.id.strip_suffix(&DEADLINE_MARK)?.last_chunk()?).into();
+        u64::checked_sub(deadline_s, self.time.0 / 1_000_000).filter(|life_s| *life_s <= SHORT_LIFE_MAX_S)?;
+        Some(deadline_s)
+    }
+
     pub(crate) fn is_kept(&self, retention: Duration, now: Time) -> bool {
         Duration::from_micros(now.0.saturating_sub(self.time.0)) <= retention
+            && self.short_deadline_s().is_none_or(|deadline_s| now.0 / 1_000_000 <= deadline_s + DEADLINE_MARGIN_S)
     }
 }
 
@@ -262,6 +285,21 @@ mod tests {
     use super::*;
     use crate::domain::datatype::FieldUpdate;
     use crate::domain::key::BucketName;
+
+    #[test]
+    fn only_a_key_with_a_near_deadline_is_forgotten_early() {
+        let name = ObjectName { bucket: BucketName::new(None, "b".into()), key: "k".into() };
+        let is_kept = |text: &'static str, now_s: u64| {
+            let id = IdempotencyKey::new(text.into()).unwrap().id_for(&name);
+            let key = UsedKey { id, fingerprint: 1, time: Time(1_000_000_000) };
+            key.is_kept(Duration::from_secs(3600), Time(now_s * 1_000_000))
+        };
+        assert!(is_kept("until=1060:a", 1070) && !is_kept("until=1060:a", 1071));
+        // A merge can store a key after its deadline.
+        for other in ["until=1301:a", "until=999:a", "until=1060", "a"] {
+            assert!(is_kept(other, 4600) && !is_kept(other, 4601), "{other}");
+        }
+    }
 
     #[test]
     fn stored_hashes_do_not_change() {

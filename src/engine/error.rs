@@ -125,6 +125,11 @@ pub enum EngineError {
         "this idempotency key was used during the backup that was restored, which may lack its write: read the object"
     )]
     KeyInDoubt,
+    #[error(
+        "the deadline in this idempotency key has passed, so the server cannot tell whether an earlier attempt was \
+         applied: read the object"
+    )]
+    KeyExpired,
     /// A stored map is too large to be compared with its replacement.
     #[error(
         "nothing was written, because the stored map is too large to be replaced: change it with updates, or delete \
@@ -214,6 +219,7 @@ impl EngineError {
             | Self::MustAllowMult
             | Self::NoTransactions
             | Self::KeyInDoubt
+            | Self::KeyExpired
             | Self::RejectedInBatch
             | Self::RefusedBefore { fault: RefusedFor::Conflict } => ErrorClass::Conflict,
             Self::Query(error) => match error {

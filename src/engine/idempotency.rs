@@ -19,10 +19,14 @@ use crate::domain::refusal::FinalRefusal;
 use crate::store::used_keys::{Attempt, KeyLimits, KeyedWrite, Reserved};
 use crate::store::{Demand, Store};
 use crate::support::receipt::Receipt;
+use crate::support::telemetry::health::Notice;
 use crate::support::telemetry::task::{self, AbortOnDropHandle};
 
-/// The pause between two searches for old keys is a quarter of their retention, but at least this.
+/// The pause between two cleanups is a quarter of the retention, within these bounds.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// From this share of the limit on, the server warns. `deploy/prometheus/alerts.yml` has the same share.
+const PRESSING_SHARE: f64 = 0.8;
 
 /// What its key allows a write to do.
 #[derive(Default)]
@@ -70,6 +74,10 @@ impl Guarantees {
 }
 
 impl Engine {
+    pub(crate) fn key_notice(&self) -> Option<Notice> {
+        notice(&*self.inner.store, self.inner.options.key_limits)
+    }
+
     /// Stores a placeholder under the idempotency key of a rejected write, so that no other write can use the key.
     /// `digest` identifies the rejected write. The placeholder becomes durable no later than any subsequent write.
     ///
@@ -110,7 +118,12 @@ impl Inner {
         let _lock = self.locks.lock(&write.id, demand.timeout).await?;
         let _entered = self.store.fence().enter()?;
         let _sync = self.sync_on_write(props, guarantees.sync_on_write, receipt);
+        let deadline_s = guarantees.idempotency_key.as_ref().and_then(|key| key.deadline_s);
         match self.store.used_keys().reserve(write, self.options.key_limits, demand, receipt).await? {
+            // The clock is read after the lookup, so a key that was forgotten meanwhile cannot pass as new.
+            Reserved::Free(_) if deadline_s.is_some_and(|it| self.clock.wall().as_secs() > it.into()) => {
+                Err(EngineError::KeyExpired)
+            }
             Reserved::Free(attempt) => Ok(Once::First { attempt, _lock }),
             Reserved::Used(fingerprint) if fingerprint == write.fingerprint => {
                 receipt.note_replayed();
@@ -140,6 +153,18 @@ impl Inner {
     }
 }
 
+fn notice(store: &dyn Store, KeyLimits { retention, keys_max }: KeyLimits) -> Option<Notice> {
+    let count = store.used_keys().count(retention);
+    (count as f64 > keys_max as f64 * PRESSING_SHARE).then(|| Notice {
+        name: "idempotency keys".to_owned(),
+        text: format!("{count} of {keys_max}"),
+        problem: Some(
+            "at the limit, writes with new keys fail: raise idempotency_keys_max, or lower idempotency_retention_ms"
+                .to_owned(),
+        ),
+    })
+}
+
 /// Starts the task that deletes old keys. It ends when the result is dropped.
 pub(super) fn start_forgetting(store: &Arc<dyn Store>, limits: KeyLimits) -> AbortOnDropHandle<()> {
     AbortOnDropHandle::new(task::spawn("the removal of old idempotency keys", forget(Arc::downgrade(store), limits)))
@@ -148,11 +173,14 @@ pub(super) fn start_forgetting(store: &Arc<dyn Store>, limits: KeyLimits) -> Abo
 async fn forget(store: Weak<dyn Store>, limits: KeyLimits) {
     sleep(PAUSE_MIN).await;
     while let Some(store) = store.upgrade() {
-        if let Err(error) = store.used_keys().forget(limits).await {
+        if let Some(Notice { text, problem: Some(problem), .. }) = notice(&*store, limits) {
+            tracing::warn!("idempotency keys: {text}; {problem}");
+        }
+        if let Err(error) = store.used_keys().forget(limits.retention).await {
             // Whatever fails here fails the writes of clients too, and is logged there.
             tracing::debug!(%error, "cannot remove old idempotency keys; the next cleanup will retry");
         }
         drop(store);
-        sleep((limits.retention / 4).max(PAUSE_MIN)).await;
+        sleep((limits.retention / 4).clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }
 }

@@ -6,13 +6,14 @@ use std::sync::atomic::AtomicUsize;
 use std::thread;
 use std::time::Duration;
 
-use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task;
 use tokio::time::timeout;
 
 use super::error::EngineError;
 use crate::domain::metadata::ELEMENTS_MAX_DEFAULT;
+use crate::support::telemetry::task::has_workers;
 
 /// An update that names more members and fields than this is large. It takes some milliseconds.
 pub(crate) const LARGE_ELEMENTS_MIN: usize = 4096;
@@ -109,7 +110,7 @@ pub(crate) fn text_elements(text: &[u8]) -> usize {
 impl Turn {
     /// Makes the write. Before a large one, the runtime moves the thread's other tasks to another thread.
     pub(super) async fn run<T>(self, write: impl Future<Output = T>) -> T {
-        if self.0.is_none() || !has_other_threads() {
+        if self.0.is_none() || !has_workers() {
             return write.await;
         }
         task::block_in_place(|| Handle::current().block_on(write))
@@ -118,12 +119,7 @@ impl Turn {
 
 /// Decodes a request of this size. Before a large one, the runtime moves the thread's other tasks to another thread.
 pub(crate) fn decode_aside<T>(size_bytes: usize, decode: impl FnOnce() -> T) -> T {
-    if size_bytes > LARGE_BYTES_MIN && has_other_threads() { task::block_in_place(decode) } else { decode() }
-}
-
-/// Whether the runtime can move tasks to another thread.
-fn has_other_threads() -> bool {
-    Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread
+    if size_bytes > LARGE_BYTES_MIN && has_workers() { task::block_in_place(decode) } else { decode() }
 }
 
 #[cfg(test)]

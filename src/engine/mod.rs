@@ -161,6 +161,7 @@ struct Inner {
     objects_expired: AtomicU64,
     /// The expiry sweep holds a read lock while it removes an object.
     expiry_sweep: tokio::sync::RwLock<()>,
+    expiry_backlog: expiry::backlog::Backlog,
     removers: Arc<Removers>,
     watched: Watched,
     marks: KnownMarks,
@@ -211,6 +212,7 @@ impl Engine {
     /// The metrics of the engine and its store.
     pub fn measures(&self) -> Vec<Measure> {
         let DurableCounts { writes, syncs } = self.durable_counts();
+        let crate::store::used_keys::KeyLimits { retention, keys_max } = self.inner.options.key_limits;
         let mut measures = self.store_measures();
         measures.extend([
             Measure::new(&metrics::STORE_FAILED, self.failure().is_some()),
@@ -218,7 +220,9 @@ impl Engine {
             Measure::new(&metrics::STORE_SYNCS, syncs),
             Measure::new(&metrics::TOMBSTONES_WAITING, self.reaper.as_ref().map_or(0, Reaper::waiting)),
             Measure::new(&metrics::OBJECTS_EXPIRED, self.inner.expired_count()),
-            Measure::new(&metrics::IDEMPOTENCY_KEYS, self.inner.store.used_keys().count()),
+            Measure::new(&metrics::EXPIRY_DELAY, self.inner.expiry_backlog.delay().as_secs()),
+            Measure::new(&metrics::IDEMPOTENCY_KEYS, self.inner.store.used_keys().count(retention)),
+            Measure::new(&metrics::IDEMPOTENCY_KEYS_MAX, keys_max),
         ]);
         measures
     }

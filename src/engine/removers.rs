@@ -25,8 +25,8 @@ impl Removers {
         Self { store, client_writes: CachePadded::default() }
     }
 
-    pub(super) fn note_client_write(&self) {
-        self.client_writes.fetch_add(1, Ordering::Relaxed);
+    pub(super) fn note_client_writes(&self, objects: usize) {
+        self.client_writes.fetch_add(objects as u64, Ordering::Relaxed);
     }
 
     fn written(&self) -> u64 {
@@ -41,6 +41,11 @@ impl Removers {
 
     pub(super) async fn begin_despite_fence(&self) -> Option<RemovalPacer> {
         self.takes_writes().await.then(|| RemovalPacer::begin(self.written()))
+    }
+
+    /// The pacer for the next piece of a job that clients wait for.
+    pub(super) fn skip_rest(&self) -> RemovalPacer {
+        RemovalPacer::begin(self.written())
     }
 
     /// Ends a piece of a job, and waits until the next one may begin.

@@ -35,6 +35,7 @@ impl Engine {
             options,
             objects_expired: AtomicU64::new(0),
             expiry_sweep: ().into(),
+            expiry_backlog: Default::default(),
             watched: Default::default(),
             marks: KnownMarks::new(),
             index_progress: Default::default(),

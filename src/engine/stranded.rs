@@ -16,7 +16,7 @@ use crate::domain::idempotency::UsedKey;
 use crate::domain::key::{BucketName, LEDGER_TYPE, ObjectName};
 use crate::domain::selection::{LiveCells, Selection};
 use crate::domain::stranded::{KeyUse, MergeOutcome, StrandedWrite, Unmergeable};
-use crate::store::used_keys::{Attempt, KeyLimits, KeyedWrite, Reserved};
+use crate::store::used_keys::{Attempt, KeyedWrite, Reserved};
 use crate::support::fault;
 use crate::support::receipt::{Receipt, StoreError};
 
@@ -186,7 +186,7 @@ impl Engine {
                 // A stranded refusal must not replace the success of its retry.
                 let _lock = self.inner.locks.lock(&key.id, demand.timeout).await?;
                 let keyed = KeyedWrite { name, id: key.id, fingerprint: key.fingerprint };
-                let limits = KeyLimits { keys_max: usize::MAX, ..self.inner.options.key_limits };
+                let limits = self.inner.options.key_limits.without_maximum();
                 if let Reserved::Free(mut attempt) =
                     self.inner.store.used_keys().reserve(keyed, limits, demand, receipt).await?
                 {
@@ -275,15 +275,14 @@ impl<'a> WriteMerge<'a> {
     async fn reserve(&self, receipt: &mut Receipt) -> Result<(KeyUse, Option<Reservation<'a>>), EngineError> {
         let (inner, key, logged) = (&self.engine.inner, self.write.key, self.logged);
         let (keys, demand) = (inner.store.used_keys(), inner.majority_in(&self.name.bucket));
-        // A shared store keeps its floors, so repeating a write is harmless. Half of the keys are left for clients.
-        let stores_key =
-            key.is_from_client() || (!self.engine.is_shared() && keys.count() < inner.options.key_limits.keys_max / 2);
+        // A shared store keeps its floors, so repeating a write is harmless.
+        let stores_key = key.is_from_client() || !self.engine.is_shared();
         if !stores_key || matches!(logged, KeyUse::Used(_)) {
             return Ok((logged, None));
         }
         let lock = inner.locks.lock(&key.id, demand.timeout).await?;
         let keyed = KeyedWrite { name: self.name, id: key.id, fingerprint: key.fingerprint };
-        Ok(match keys.reserve(keyed, inner.options.key_limits, demand, receipt).await? {
+        Ok(match keys.reserve(keyed, inner.options.key_limits.without_maximum(), demand, receipt).await? {
             Reserved::Used(fingerprint) => (KeyUse::Used(fingerprint), None),
             Reserved::Free(attempt) => {
                 // A retry is later than its original, so its key cannot have expired first.

@@ -3,4 +3,6 @@
 pub(crate) mod allocator;
 pub(crate) mod memory;
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod pread;
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
 pub(crate) mod standalone;

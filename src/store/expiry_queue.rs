@@ -20,9 +20,9 @@ pub(crate) const PAGE_ENTRIES: usize = 128;
 pub(crate) type Check<'a> = dyn Fn(Vec<ObjectName>) -> BoxFuture<'a, Vec<QueueEntry>> + Sync + 'a;
 
 pub(crate) trait ExpiryQueue: Sync {
-    /// Replaces some of this server's due entries with those that `check` returns. Returns whether more may be due.
-    /// Only one call may run at a time.
-    fn process<'a>(&'a self, now: Duration, check: &'a Check<'a>) -> StoreFuture<'a, bool>;
+    /// Replaces some of this server's due entries with those that `check` returns. If more may be due, this
+    /// returns for how long. Only one call may run at a time.
+    fn process<'a>(&'a self, now: Duration, check: &'a Check<'a>) -> StoreFuture<'a, Option<Duration>>;
 
     /// Adds the entries from one step of a rebuild, and then saves the rebuild's progress.
     fn save_rebuild(&self, entries: Vec<QueueEntry>, progress: Bytes) -> StoreFuture<'_, ()>;

@@ -1,9 +1,13 @@
 //! The part of a store that keeps [idempotency keys](crate::domain::idempotency), and commits them with their writes.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use parking_lot::Mutex;
+
 use super::{Demand, Resolve, StoreFuture};
-use crate::domain::idempotency::{KeyId, UsedKey};
+use crate::domain::dot::Time;
+use crate::domain::idempotency::{DEADLINE_MARGIN_S, KeyId, UsedKey};
 use crate::domain::key::ObjectName;
 use crate::domain::refusal::FinalRefusal;
 use crate::domain::selection::Selection;
@@ -12,14 +16,71 @@ use crate::support::receipt::Receipt;
 #[derive(Clone, Copy, Debug)]
 pub struct KeyLimits {
     pub(crate) retention: Duration,
-    /// Beyond this [count](UsedKeys::count), new keys are refused.
+    /// Beyond this [count](UsedKeys::count), new keys are refused, unless they are short-lived.
     pub(crate) keys_max: usize,
 }
 
 impl Default for KeyLimits {
     fn default() -> Self {
-        Self { retention: Duration::from_secs(3600), keys_max: 20_000_000 }
+        Self { retention: Duration::from_secs(3600), keys_max: 2_000_000_000 }
     }
+}
+
+impl KeyLimits {
+    /// The limits for a merge, which must neither stop nor depend on the clients' load.
+    pub(crate) fn without_maximum(self) -> Self {
+        Self { keys_max: usize::MAX, ..self }
+    }
+}
+
+/// Counts stored keys until they expire.
+#[derive(Default)]
+pub(crate) struct KeyCount(Mutex<Counts>);
+
+#[derive(Default)]
+struct Counts {
+    /// Ordinary keys, by the second of their use.
+    ordinary: BTreeMap<u64, usize>,
+    total: usize,
+    /// Short-lived keys, by their deadlines.
+    short: BTreeMap<u64, usize>,
+    expired: usize,
+}
+
+impl KeyCount {
+    pub(crate) fn add(&self, key: &UsedKey) {
+        let counts = &mut *self.0.lock();
+        if let Some(deadline_s) = key.short_deadline_s() {
+            *counts.short.entry(deadline_s).or_default() += 1;
+        } else {
+            *counts.ordinary.entry(key.time.0 / 1_000_000).or_default() += 1;
+            counts.total += 1;
+        }
+    }
+
+    /// The number of keys that count towards the limit.
+    pub(crate) fn live(&self, retention: Duration, now: Time) -> usize {
+        let (counts, now) = (&mut *self.0.lock(), Duration::from_micros(now.0));
+        let ordinary = remove_before(&mut counts.ordinary, now.saturating_sub(retention).as_secs());
+        counts.expired += ordinary + remove_before(&mut counts.short, now.as_secs().saturating_sub(DEADLINE_MARGIN_S));
+        counts.total -= ordinary;
+        counts.total
+    }
+
+    /// Whether a write may add its key.
+    pub(crate) fn admits(&self, write: &KeyedWrite<'_>, limits: KeyLimits, now: Time) -> bool {
+        UsedKey { id: write.id, fingerprint: write.fingerprint, time: now }.short_deadline_s().is_some()
+            || self.live(limits.retention, now) < limits.keys_max
+    }
+
+    /// The number of keys that [`live`](Self::live) has found expired since the last call.
+    pub(crate) fn take_expired(&self) -> usize {
+        std::mem::take(&mut self.0.lock().expired)
+    }
+}
+
+fn remove_before(counts: &mut BTreeMap<u64, usize>, second: u64) -> usize {
+    counts.extract_if(..second, |_, _| true).map(|(_, count)| count).sum()
 }
 
 /// A write that has an idempotency key.
@@ -62,14 +123,14 @@ pub(crate) trait UsedKeys: Sync {
     /// When they may not be written.
     fn load<'a>(&'a self, keys: &'a [UsedKey]) -> StoreFuture<'a, ()>;
 
-    /// Deletes keys that are older than the retention. Only one call may run at a time.
+    /// Frees the space of expired keys, now or in the background. Only one call may run at a time.
     ///
     /// # Errors
     /// When some are left.
-    fn forget(&self, limits: KeyLimits) -> StoreFuture<'_, ()>;
+    fn forget(&self, retention: Duration) -> StoreFuture<'_, ()>;
 
-    /// The number of keys that this server has stored, and not deleted yet.
-    fn count(&self) -> usize;
+    /// The number of keys that this server has stored, and that are neither expired nor short-lived.
+    fn count(&self, retention: Duration) -> usize;
 }
 
 /// The right to use a key once. If it is dropped unused, the key is free again.

@@ -2,6 +2,7 @@
 
 pub(crate) mod activity;
 pub(crate) mod budget;
+pub(crate) mod disk_reads;
 pub(crate) mod erlang;
 pub(crate) mod fault;
 pub(crate) mod file_lock;

@@ -15,7 +15,7 @@ use crate::support::{can_trace, serve, skip, wait_until};
 /// Calls that need no place in the journal: they change no file, or only its times or permissions.
 const HARMLESS: &str = "access chmod close connect epoll_ctl epoll_pwait2 epoll_wait execve faccessat faccessat2 fadvise64 fchmod \
     fchmodat fcntl flock fstat fstatfs getcwd getdents64 ioctl lseek lstat newfstatat poll prctl pread64 preadv \
-    read readahead readlink readlinkat readv stat statfs statx utimensat";
+    preadv2 read readahead readlink readlinkat readv stat statfs statx utimensat";
 
 /// How often each call that changes a file was made. A key has the call's name in the journal, its paths and its
 /// arguments.

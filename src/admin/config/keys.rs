@@ -354,8 +354,9 @@ config_keys! {
          every type, unless the expire_after_ms property overrides it. 0 disables expiry.";
     idempotency_retention_ms: u64 = 3_600_000,
         "How long to remember a write's idempotency key, up to two days. A retry within this time is not applied again.";
-    idempotency_keys_max: usize = 20_000_000,
-        "Maximum number of idempotency keys stored per server. At the limit, writes with new idempotency keys are rejected.";
+    idempotency_keys_max: usize = 2_000_000_000,
+        "Maximum number of idempotency keys stored per server, without short-lived ones. At the limit, writes with new \
+         idempotency keys are rejected.";
     watchers_max: usize = 8000,
         "Maximum total number of concurrent watches, change feed streams and long polls. Additional requests are \
          rejected. With HTTP/1.1, each of these requests also counts towards connections_max.";

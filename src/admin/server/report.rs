@@ -22,7 +22,7 @@ use crate::support::telemetry::metrics;
 use crate::support::telemetry::report::Report;
 use crate::support::telemetry::top::Top;
 use crate::support::tls::TlsServer;
-use crate::support::wall_clock;
+use crate::support::{disk_reads, wall_clock};
 
 /// The parts of the server that have metrics.
 pub(super) struct Parts {
@@ -61,6 +61,8 @@ impl Parts {
                 .chain(connection_limit::notices())
                 .chain(datacenter_notices(&engine))
                 .chain(engine.index_notice())
+                .chain(engine.key_notice())
+                .chain(disk_reads::notice())
                 .chain(wall_clock::notice())
                 .chain(search.iter().flat_map(Search::notices))
                 .collect()

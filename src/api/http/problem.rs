@@ -62,6 +62,7 @@ codes! {
     CONFLICT "conflict" CONFLICT;
     DUPLICATE "duplicate" CONFLICT;
     NEEDS_INDEX "needs_index" CONFLICT;
+    KEY_EXPIRED "idempotency_key_expired" CONFLICT;
     NO_FEED "no_feed" CONFLICT;
     GONE "gone" GONE;
     PRECONDITION_FAILED "precondition_failed" PRECONDITION_FAILED;
@@ -90,7 +91,7 @@ impl Code {
             | Self::INVALID
             | Self::OVER_LIMIT
             | Self::WRONG_TYPE => Some("refused"),
-            Self::UNCERTAIN | Self::FAULT => Some("unknown"),
+            Self::UNCERTAIN | Self::FAULT | Self::KEY_EXPIRED => Some("unknown"),
             Self::APPLIED => Some("applied"),
             Self::KEY_REUSED => Some("key_used"),
             _ => None,
@@ -164,6 +165,7 @@ impl Problem {
 
     fn of_engine(error: &EngineError) -> Self {
         let code = match error.class() {
+            _ if matches!(error, EngineError::KeyExpired) => Code::KEY_EXPIRED,
             ErrorClass::Invalid => Code::INVALID,
             ErrorClass::NoSuchType => Code::NO_SUCH_TYPE,
             ErrorClass::WrongType => Code::WRONG_TYPE,

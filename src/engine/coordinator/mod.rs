@@ -99,7 +99,10 @@ impl<'a> Coordinator<'a> {
             if let Some(datacenters) = datacenters {
                 Box::pin(self.prepare_remote(write, datacenters)).await?;
             }
-            self.assumes_alive = write.kind.is_update() && write.expiry.is_on();
+            if write.expiry.is_on() {
+                write.engine.inner.expiry_backlog.admit(1).await;
+                self.assumes_alive = write.kind.is_update();
+            }
             loop {
                 let turn = self.lock(write, change.size()).await?;
                 if write.consistency.is_some() && Box::pin(is_late(write, receipt)).await? {

@@ -49,7 +49,7 @@ impl Inner {
         brought_bytes: usize,
         patience: Duration,
     ) -> Result<(Vec<ObjectLock<'_>>, Option<WritePermit>), EngineError> {
-        self.removers.note_client_write();
+        self.removers.note_client_writes(names.len());
         let write = self.write_memory(memory_bytes(brought_bytes, names.len()), patience).await?;
         Ok((self.locks.lock_all(names.iter().copied(), patience).await?, write))
     }
@@ -64,7 +64,7 @@ impl Inner {
         brought_bytes: usize,
         demand: Demand,
     ) -> impl Future<Output = Result<ObjectPermit<'_>, EngineError>> {
-        self.removers.note_client_write();
+        self.removers.note_client_writes(1);
         self.uncounted_permit(name, brought_bytes, demand)
     }
 

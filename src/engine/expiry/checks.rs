@@ -87,7 +87,7 @@ impl Inner {
         let ruled_at = Some(Duration::from_micros(*serial)).filter(|time| *time <= now + wall_clock::JUMP_MIN);
         let end = end.max(ruled_at.unwrap_or_default());
         let Some(overdue) = now.checked_sub(end.saturating_add(policy.margin)).filter(|it| !it.is_zero()) else {
-            return Ok(Some(policy.entry(name, end, now)));
+            return Ok(Some(policy.next_entry(name, end, now)));
         };
         match self.remove_due(name, policy).await {
             Ok(Removal::Gone) => return Ok(None),

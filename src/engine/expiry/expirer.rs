@@ -1,6 +1,7 @@
 //! Checks the objects whose entries in the expiry queue are due, and removes those that have expired. This frees their
 //! space, and tells change feeds. Until a bucket gets an expiry, the task does nothing.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -14,6 +15,9 @@ use crate::engine::Inner;
 use crate::store::expiry_queue::PAGE_ENTRIES;
 use crate::support::receipt::StoreError;
 use crate::support::telemetry::task::{self, AbortOnDropHandle};
+
+/// All entries of one second become due together, so they may take that long.
+const LATE_AFTER: Duration = Duration::from_secs(1);
 
 /// Starts the task. It ends when the result is dropped.
 pub(in crate::engine) fn start(inner: &Arc<Inner>) -> AbortOnDropHandle<()> {
@@ -43,7 +47,8 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
             known = (rules.latest, rules.all().any(|it| it.policy.expiry.is_on() && it.policy.margin < MARGIN));
         }
         if rules.latest > 0 {
-            report(process_due(&inner).await);
+            let pause = if known.1 { Duration::ZERO } else { PAUSE };
+            report(process_due(&inner, pause + LATE_AFTER).await);
         }
         // Entries become due at whole seconds.
         let into_second = Duration::from_millis(inner.clock.wall().subsec_millis().into());
@@ -56,14 +61,25 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
     }
 }
 
-async fn process_due(inner: &Inner) -> Result<(), StoreError> {
+async fn process_due(inner: &Inner, late_after: Duration) -> Result<(), StoreError> {
     let Some(mut pacer) = inner.removers.begin_despite_fence().await else { return Ok(()) };
-    let check = |names| Box::pin(inner.check_all(names)) as _;
+    let checked = AtomicUsize::new(0);
+    let check = |names: Vec<_>| {
+        checked.fetch_add(names.len(), Ordering::Relaxed);
+        Box::pin(inner.check_all(names)) as _
+    };
     let mut expired = inner.expired_count();
-    while inner.has_reliable_clock() && inner.store.expiry_queue().process(inner.cautious_time(), &check).await? {
+    while inner.has_reliable_clock() {
+        let now = inner.cautious_time();
+        let Some(delay) = inner.store.expiry_queue().process(now, &check).await? else { break };
         let removed = (inner.expired_count() - expired) as usize;
         expired += removed as u64;
-        inner.removers.rest_despite_fence(&mut pacer, removed, PAGE_ENTRIES.saturating_sub(removed)).await;
+        if inner.expiry_backlog.note_checks(checked.swap(0, Ordering::Relaxed), delay, delay > late_after) {
+            pacer = inner.removers.skip_rest();
+        } else {
+            inner.removers.rest_despite_fence(&mut pacer, removed, PAGE_ENTRIES.saturating_sub(removed)).await;
+        }
     }
+    inner.expiry_backlog.note_checks(0, Duration::ZERO, false);
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! Makes expired objects count as absent. Readers pass over them, and a writer removes them before it looks.
 
 pub(super) mod ages;
+pub(super) mod backlog;
 mod checks;
 pub(super) mod expirer;
 mod rebuild;

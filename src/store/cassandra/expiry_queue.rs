@@ -232,9 +232,9 @@ impl SharedQueue {
 }
 
 impl ExpiryQueue for SharedQueue {
-    fn process<'a>(&'a self, now: Duration, check: &'a Check<'a>) -> StoreFuture<'a, bool> {
+    fn process<'a>(&'a self, now: Duration, check: &'a Check<'a>) -> StoreFuture<'a, Option<Duration>> {
         Box::pin(async move {
-            let mut has_more = false;
+            let mut delay = None;
             for (number, shard) in self.shards.lock().await.iter_mut().enumerate() {
                 self.refresh().await?;
                 let Some(position_s) = self.own_position(number) else { continue };
@@ -242,11 +242,12 @@ impl ExpiryQueue for SharedQueue {
                     *shard = Shard { position_s, reading: None };
                 }
                 let now = now.min(Duration::from_micros(self.requests().clock.wall().0));
-                if self.reader.leases.has_right_time() {
-                    has_more |= self.step(number, shard, now.saturating_sub(self.delay()).as_secs(), check).await?;
+                let horizon_s = now.saturating_sub(self.delay()).as_secs();
+                if self.reader.leases.has_right_time() && self.step(number, shard, horizon_s, check).await? {
+                    delay = delay.max(Some(Duration::from_secs(horizon_s - shard.position_s)));
                 }
             }
-            Ok(has_more)
+            Ok(delay)
         })
     }
 

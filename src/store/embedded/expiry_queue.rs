@@ -85,17 +85,18 @@ fn puts(rows: impl Iterator<Item = (Bytes, Bytes)>) -> ChangedRows {
 }
 
 impl ExpiryQueue for EmbeddedStore {
-    fn process<'a>(&'a self, now: Duration, check: &'a Check<'a>) -> StoreFuture<'a, bool> {
+    fn process<'a>(&'a self, now: Duration, check: &'a Check<'a>) -> StoreFuture<'a, Option<Duration>> {
         Box::pin(async move {
             let tree = self.commits.tree.clone();
             let reading = spawn_blocking("a read of the expiry queue", move || DuePage::read(&tree.view(), now));
             let mut page = reading.await.unwrap_or(Err(StoreError::Closed))?;
-            let has_more = page.is_full;
+            let last = page.rows.last().filter(|_| page.is_full);
+            let delay = last.map(|row| now.saturating_sub(row_key::due_time(row).unwrap_or(now)));
             if !page.rows.is_empty() {
                 let later = check(std::mem::take(&mut page.names)).await;
                 write(&self.commits, puts(later.iter().map(row_of)), page).await?;
             }
-            Ok(has_more)
+            Ok(delay)
         })
     }
 

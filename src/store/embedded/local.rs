@@ -1,7 +1,5 @@
 //! Transactions and maintenance. Each transaction is one entry of the log.
 
-use std::sync::atomic::Ordering;
-
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -31,8 +29,7 @@ impl LocalStore for EmbeddedStore {
         rows_bytes_max: Option<usize>,
         receipt: &mut Receipt,
     ) -> Result<(), StoreError> {
-        let keys = usize::from(key.is_some());
-        let _replacing = key.as_ref().map(|key| self.lock_if_stored(&key.id)).transpose()?;
+        let counted = key;
         let entry = |(name, delta)| match key.take() {
             Some(key) => LogEntry::Keyed(key, name, delta),
             None => LogEntry::Delta(name, delta),
@@ -41,7 +38,7 @@ impl LocalStore for EmbeddedStore {
         entries.extend(key.map(|key| LogEntry::UsedKeys(vec![key])));
         if !entries.is_empty() {
             self.note_written(work::in_store(|| self.commits.write_together(entries, rows_bytes_max)), receipt)?;
-            self.used_keys.fetch_add(keys, Ordering::Relaxed);
+            counted.iter().for_each(|key| self.used_keys.add(key));
         }
         Ok(())
     }
@@ -103,7 +100,7 @@ struct PinnedView<'a> {
 impl PinnedView<'_> {
     async fn read<T: Send + 'static>(
         &self,
-        read: impl FnOnce(&TreeView) -> Result<T, StoreError> + Send + 'static,
+        read: impl Fn(&TreeView) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
         let view = self.view.lock().clone();
         self.store.read_with(&mut Receipt::default(), move |_| read(&view)).await

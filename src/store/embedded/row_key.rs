@@ -194,6 +194,11 @@ pub(super) fn expiry_entry(due_s: u64, name: &ObjectName) -> RowKey {
     RowKey::of([expiry_entries(), &due_s.to_be_bytes(), &header].concat())
 }
 
+/// The time at which the entry of a row is due.
+pub(super) fn due_time(row: &[u8]) -> Option<std::time::Duration> {
+    Some(std::time::Duration::from_secs(u64::from_be_bytes(*row.get(expiry_entries().len()..)?.first_chunk()?)))
+}
+
 /// The name in the whole key of an entry.
 pub(super) fn parse_expiry_entry(key: &[u8]) -> Result<ObjectName, StoreError> {
     parse_name(key.get(expiry_entries().len() + size_of::<u64>()..).unwrap_or_default())

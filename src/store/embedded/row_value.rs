@@ -17,6 +17,7 @@ use crate::domain::dot::{Dot, Time};
 use crate::domain::idempotency::UsedKey;
 use crate::store::encoding::payload::{decode_payload, encode_payload, payload_bytes};
 use crate::support::receipt::StoreError;
+use crate::support::wall_clock;
 
 /// The value follows.
 const VERSION: u8 = 1;
@@ -173,6 +174,11 @@ pub(super) fn encode_used_key(used: &UsedKey) -> (Bytes, Bytes) {
     let key = row_key::used_key(&used.id);
     let value = encode_record(&key, [used.fingerprint, used.time.0].map(u64::to_be_bytes).as_flattened());
     (key.row, value)
+}
+
+/// Whether the row of a key must stay. A recent jump of the clock does not count towards its age.
+pub(super) fn is_kept(key: &UsedKey, retention: Duration) -> bool {
+    key.is_kept(retention, Time(wall_clock::now_for(Duration::from_micros(key.time.0)).as_micros() as u64))
 }
 
 pub(super) fn decode_used_key(row: &[u8], value: &[u8]) -> Result<UsedKey, StoreError> {

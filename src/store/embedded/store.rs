@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::AtomicBool;
 use std::thread::JoinHandle;
 use std::time::SystemTime;
 
@@ -37,12 +37,13 @@ use crate::domain::selection::{LiveCells, Selection};
 use crate::store::change_log::ChangeLog;
 use crate::store::expiry_queue::ExpiryQueue;
 use crate::store::maps::{MapDelta, MapStore, PartitionState, Tombstone};
-use crate::store::used_keys::UsedKeys;
+use crate::store::used_keys::{KeyCount, UsedKeys};
 use crate::store::write_budget::WriteBudget;
 use crate::store::{
     Control, DatedPosting, Demand, Fence, FieldIndexes, Grant, Mode, ObjectState, Objects, OpenObject, RecordStore,
     Records, Resolve, SECURITY_RECORD, Seen, Snapshot, Store, StoreFuture, values_bytes,
 };
+use crate::support::disk_reads;
 use crate::support::receipt::watermark::LogPosition;
 use crate::support::receipt::{Receipt, StoreError};
 use crate::support::telemetry::health::Outage;
@@ -81,10 +82,10 @@ pub struct EmbeddedStore {
     pub(super) readers: ThreadPool,
     pub(super) shares: MemoryShares,
     pub(super) large_replacements: Semaphore,
-    /// The number of idempotency keys. After a start, it has the earlier ones once they were searched for old ones.
-    pub(super) used_keys: AtomicUsize,
-    /// Whoever deletes or replaces the row of an idempotency key holds this.
-    pub(super) old_keys: Arc<Mutex<()>>,
+    pub(super) used_keys: KeyCount,
+    /// Whether the keys from before `opened_at` are still missing in that count.
+    pub(super) has_uncounted_keys: AtomicBool,
+    pub(super) opened_at: Time,
     pub(super) fence: Arc<Fence>,
 }
 
@@ -107,11 +108,11 @@ impl EmbeddedStore {
         Ok(())
     }
 
-    /// Reads rows on this thread. Returns the result, and the view from which it was read.
-    fn read_here<T>(&self, read: impl FnOnce(&TreeView) -> T) -> (T, TreeView) {
+    /// Reads rows on this thread. Returns the result and the view from which it was read, unless it needs the disk.
+    fn read_here<T>(&self, read: impl FnOnce(&TreeView) -> T) -> Option<(T, TreeView)> {
         work::in_store(|| {
             let view = self.tree().view();
-            (read(&view), view)
+            Some((disk_reads::from_cache(|| read(&view))?, view))
         })
     }
 
@@ -131,10 +132,12 @@ impl EmbeddedStore {
     pub(super) async fn read_with<T: Send + 'static>(
         &self,
         receipt: &mut Receipt,
-        read: impl FnOnce(&TreeView) -> Result<T, StoreError> + Send + 'static,
+        read: impl Fn(&TreeView) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
-        let (result, view) =
-            if self.tree().disk_waits().are_likely() { self.read_from_disk(read).await? } else { self.read_here(read) };
+        let (result, view) = match self.read_here(&read) {
+            Some(done) => done,
+            None => self.read_from_disk(read).await?,
+        };
         receipt.note(&self.commits.watermarks, view.seen());
         result
     }
@@ -147,11 +150,12 @@ impl EmbeddedStore {
         room: usize,
         receipt: &mut Receipt,
     ) -> Result<(Found, Fitting<LiveCells>), StoreError> {
-        let (found, view) = if self.tree().disk_waits().are_likely() {
-            let (name, selections) = (name.clone(), selections.to_vec());
-            self.read_from_disk(move |view| read::read(view, &name, &selections, room)).await?
-        } else {
-            self.read_here(|view| read::read(view, name, selections, room))
+        let (found, view) = match self.read_here(|view| read::read(view, name, selections, room)) {
+            Some(done) => done,
+            None => {
+                let (name, selections) = (name.clone(), selections.to_vec());
+                self.read_from_disk(move |view| read::read(view, &name, &selections, room)).await?
+            }
         };
         receipt.note(&self.commits.watermarks, view.seen());
         let (object, cells) = found?;
@@ -510,9 +514,6 @@ impl RecordStore for EmbeddedStore {
 }
 
 impl Objects for EmbeddedStore {
-    // Reads run on the calling thread as long as the system has the tables in its cache. Another thread would cost more
-    // than the read itself. But there are few threads that serve requests, and they must not wait for the disk. With
-    // two of them, the disk would never have more than two reads to do.
     fn read<'a>(
         &'a self,
         name: &'a ObjectName,
@@ -542,12 +543,13 @@ impl Objects for EmbeddedStore {
     ) -> StoreFuture<'a, OpenObject> {
         Box::pin(async move {
             loop {
-                let (place, room) = ((path.clone(), from.clone()), receipt.memory.room());
-                let (found, view) = if self.tree().disk_waits().are_likely() {
-                    let (name, register) = (name.clone(), register.cloned());
-                    self.read_from_disk(move |view| read::open(view, &name, place, register.as_ref(), room)).await?
-                } else {
-                    self.read_here(|view| read::open(view, name, place, register, room))
+                let (place, room) = (|| (path.clone(), from.clone()), receipt.memory.room());
+                let (found, view) = match self.read_here(|view| read::open(view, name, place(), register, room)) {
+                    Some(done) => done,
+                    None => {
+                        let (name, place, register) = (name.clone(), place(), register.cloned());
+                        self.read_from_disk(move |view| read::open(view, &name, place, register.as_ref(), room)).await?
+                    }
                 };
                 receipt.note(&self.commits.watermarks, view.seen());
                 // The view must not keep old rows in memory while this request waits.
@@ -742,46 +744,4 @@ pub(super) fn row_count(view: &dyn View) -> Result<u64, StoreError> {
         Ok(ControlFlow::Continue(()))
     })?;
     Ok(count)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::thread;
-    use std::time::Duration;
-
-    use super::super::EmbeddedOptions;
-    use super::*;
-    use crate::domain::cell::{Cell, Element, Payload};
-    use crate::domain::dot::Dot;
-    use crate::domain::quorum::Level;
-
-    #[tokio::test]
-    async fn reads_leave_the_serving_thread_while_the_disk_is_slow() {
-        let dir = tempfile::tempdir().unwrap();
-        let store = EmbeddedStore::open(EmbeddedOptions::new(dir.path().join("data"), ActorId(1))).unwrap();
-        let mut receipt = Receipt::default();
-        let reader = |_: &TreeView| Ok(thread::current().id());
-        assert_eq!(store.read_with(&mut receipt, reader).await.unwrap(), thread::current().id());
-        store.tree().disk_waits().expect_slow_disk();
-        assert_ne!(store.read_with(&mut receipt, reader).await.unwrap(), thread::current().id());
-
-        // Updates and reads find the same rows there.
-        let demand = Demand { level: Level::majority(3), timeout: Duration::ZERO, is_conditional: false };
-        let name =
-            ObjectName { bucket: BucketName::new(None, Bytes::from_static(b"b")), key: Bytes::from_static(b"k") };
-        for member in 1..=3 {
-            let key = CellKey { path: Path::root(), element: Element::Member(vec![member].into()) };
-            let cell = Cell { key, dot: Dot { actor: ActorId(1), time: Time(member.into()) }, payload: Payload::Mark };
-            let mut add = |found: LiveCells| {
-                assert_eq!(found.all().len(), usize::from(member) - 1);
-                Some(Delta { dot: cell.dot, puts: vec![cell.clone()], floors: vec![] })
-            };
-            let whole = Selection::whole_object();
-            store.update(&name, whole, demand, &mut receipt, &mut add).await.unwrap();
-        }
-        let seen = Objects::read(&store, &name, &Selection::whole_object(), demand, &mut receipt).await.unwrap();
-        assert_eq!(seen.cells.all().len(), 3);
-        assert!(store.tree().disk_waits().are_likely());
-        receipt.await.unwrap();
-    }
 }

@@ -8,11 +8,10 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use crate::support::disk_reads::{self, SLOW_AFTER};
 use crate::support::telemetry::health::Outage;
 use crate::support::telemetry::rate_limit;
 
-/// A sync that takes this long is logged.
-const SLOW_AFTER: Duration = Duration::from_secs(2);
 /// A sync that takes this long fails the health checks. `deploy/prometheus/alerts.yml` has the same limit.
 const STALLED_AFTER: Duration = Duration::from_secs(20);
 const STACK_BYTES: usize = 256 * 1024;
@@ -44,8 +43,7 @@ impl SyncTimer {
         })
     }
 
-    /// Logs slow and stalled syncs until the result is dropped. This uses a thread, because a hung disk can block all of
-    /// the runtime's workers.
+    /// Logs slow reads, and slow and stalled syncs, until the result is dropped.
     pub(super) fn watch(&self) -> io::Result<mpsc::Sender<()>> {
         let timer = self.clone();
         let (guard, dropped) = mpsc::channel();
@@ -55,6 +53,11 @@ impl SyncTimer {
             let pause = || SLOW_AFTER.checked_sub(timer.age()).unwrap_or(SLOW_AFTER);
             while dropped.recv_timeout(pause()) == Err(RecvTimeoutError::Timeout) {
                 was_stalled = log(timer.age(), was_stalled);
+                if let Some((age, file)) = disk_reads::slow_read()
+                    && let Some(suppressed) = rate_limit::admit(())
+                {
+                    tracing::warn!(file = %file.display(), seconds = age.as_secs(), suppressed, "a disk read is slow");
+                }
             }
         })?;
         Ok(guard)

@@ -122,6 +122,8 @@ pub enum StoreError {
          idempotency_keys_max"
     )]
     TooManyKeys,
+    #[error("too many reads are waiting for the disk: try again later")]
+    DiskBusy,
     /// The request needs a quorum of every datacenter.
     #[error("nothing was written, because this request needs every datacenter and one is unreachable")]
     DatacenterUnreachable,
@@ -220,6 +222,7 @@ impl StoreError {
             | Self::StaleFormerPrimary
             | Self::Resyncing
             | Self::TooManyKeys
+            | Self::DiskBusy
             | Self::DatacenterUnreachable
             | Self::Changing
             | Self::NotClaimed => ErrorClass::Unavailable,
@@ -251,6 +254,7 @@ impl StoreError {
             | Self::LongNames { .. }
             | Self::NoMemory
             | Self::Changing
+            | Self::DiskBusy
             | Self::TooManyKeys => Severity::Limit,
             Self::ManyRows { .. } | Self::ManyMembers { .. } | Self::Duplicate(_) | Self::Incomparable { .. } => {
                 Severity::None

@@ -140,8 +140,12 @@ pub(crate) fn spawn_blocking<T: Send + 'static>(
 
 /// Runs work that may wait for the disk, in a caller that cannot await. Another thread takes over this thread's tasks.
 pub(crate) fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
-    let has_workers = Handle::try_current().is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::MultiThread);
-    if has_workers { task::block_in_place(work) } else { work() }
+    if has_workers() { task::block_in_place(work) } else { work() }
+}
+
+/// Whether this thread belongs to a runtime with worker threads.
+pub(crate) fn has_workers() -> bool {
+    Handle::try_current().is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::MultiThread)
 }
 
 /// Work that logs and counts its panic before the panic goes on.

@@ -117,7 +117,7 @@ impl Subject {
             let again = names.into_iter().filter_map(|name| Some(QueueEntry { due_s: again_s?, name })).collect();
             Box::pin(async { again })
         };
-        while self.store.expiry_queue().process(self.now(), &check).await.unwrap() {}
+        while self.store.expiry_queue().process(self.now(), &check).await.unwrap().is_some() {}
         checked.into_inner().unwrap()
     }
 }
@@ -149,7 +149,7 @@ async fn loaded_keys_are_used_and_new_keys_have_a_limit(subject: &Subject) {
     let name = &object("k");
     let key = UsedKey { id: [1; _], fingerprint: 7, time: Time(subject.now().as_micros() as u64) };
     subject.store.used_keys().load(&[key]).await.unwrap();
-    subject.store.used_keys().forget(KeyLimits::default()).await.unwrap();
+    subject.store.used_keys().forget(KeyLimits::default().retention).await.unwrap();
     assert!(matches!(subject.reserve(name, 1, 0).await, Ok(Reserved::Used(7))));
     assert!(matches!(subject.reserve(name, 2, 0).await, Err(StoreError::TooManyKeys)));
 }

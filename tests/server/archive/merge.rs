@@ -282,6 +282,17 @@ fn a_retried_write_counts_once_even_after_its_idempotency_key_has_expired() {
 }
 
 #[test]
+fn a_merge_ignores_the_limit_on_idempotency_keys() {
+    let mut fork = Fork::after(&[("OMBAK_IDEMPOTENCY_KEYS_MAX", "3")], |_| ());
+    ["a", "b"].into_iter().for_each(|key| add(&fork.loser, "k", Some(key), 1));
+    ["c", "d"].into_iter().for_each(|key| add(&fork.winner, "k", Some(key), 10));
+    fork.resolve();
+    assert!(succeeded(fork.merge(&[])).contains("2 merged"));
+    assert_eq!(value(&fork.winner, "k")["n_counter"], 22);
+    fork.winner.warnings();
+}
+
+#[test]
 fn unmergeable_writes_are_listed_and_a_second_merge_brings_nothing_back() {
     let env = [("OMBAK_IDEMPOTENCY_RETENTION_MS", "1s")];
     let fork = Fork::after(&env, |server| server.create_type("strong", r#"{"consistent":true}"#));

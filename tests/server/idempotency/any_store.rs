@@ -205,11 +205,52 @@ fn keys_survive_a_backup_and_a_full_table_forgets_none() {
     let mut server = Server::start_on(&first, &[("OMBAK_IDEMPOTENCY_KEYS_MAX", "2")]);
     assert_eq!(["a", "b"].map(|name| increment(&server, name)), [1, 2]);
     assert_eq!((status(&server, "POST", &key("counters", "k"), "c", "1"), increment(&server, "a")), (503, 2));
-    server.expect_warning("idempotency_keys_max");
+    assert!(server.failing_status().contains("idempotency keys: 2 of 2"));
+    assert_eq!(server.logged("raise idempotency_keys_max request=").len(), 1);
     status(&server, "POST", "/v1/types/counters/buckets/b/write", "c", r#"{"writes":[{"key":"k","increment":1}]}"#);
-    assert!(server.warnings()[1].contains("a write in the batch failed"));
+    assert!(server.warnings().iter().any(|warning| warning.contains("a write in the batch failed")));
     let restored = restored(&second, &backup(embedded(&first), &[]));
     assert_eq!(["a", "b", "c"].map(|name| increment(&restored, name)), [2, 2, 3]);
+}
+
+#[test]
+fn a_large_batch_keeps_the_order_of_its_results_and_of_the_writes_to_a_key() {
+    let server = Server::start_with(&[("OMBAK_WORKER_THREADS", "3")]);
+    for (bucket, keys) in [("apart", 301), ("repeated", 200)] {
+        let name = |at: usize| (at % keys).to_string();
+        // Each write expects the one before it.
+        let write = |at| json!({ "key": name(at), "increment": 1, "require": [{ "equals": at / keys + usize::from(at == 299) }] });
+        let body = json!({ "writes": (0..301).map(write).collect::<Vec<_>>() }).to_string();
+        for is_retry in [false, true] {
+            let path = format!("/v1/types/counters/buckets/{bucket}/write");
+            let (_, answer, _) = Client::of(&server).send("POST", &path, &["Idempotency-Key: a"], &body);
+            let results = serde_json::from_str::<serde_json::Value>(&answer).unwrap()["results"].take();
+            for at in 0..301 {
+                let found = json!([results[at]["key"], results[at]["status"], results[at]["replayed"] == true]);
+                assert_eq!(found, json!([name(at), if at == 299 { 412 } else { 204 }, is_retry && at != 299]));
+            }
+        }
+    }
+}
+
+#[test]
+fn a_key_with_a_near_deadline_ignores_the_limit_and_is_refused_afterwards() {
+    let mut server = Server::start_with(&[("OMBAK_IDEMPOTENCY_KEYS_MAX", "0")]);
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    let [past, near, distant] = [now - 1, now + 200, now + 2000].map(|deadline| format!("until={deadline}:a"));
+    assert_eq!([&near, &near].map(|name| increment(&server, name)), [1, 1]);
+    assert_eq!(status(&server, "POST", &key("counters", "k"), &distant, "1"), 503);
+    assert_eq!(server.metric("ombak_idempotency_keys"), 0.0);
+    server.expect_warning("idempotency_keys_max");
+
+    let server = Server::start();
+    let (status, problem, _) =
+        Client::of(&server).send("POST", &key("counters", "k"), &[&format!("Idempotency-Key: {past}")], "1");
+    let problem: serde_json::Value = serde_json::from_str(&problem).unwrap();
+    assert_eq!(
+        json!([status, problem["code"], problem["outcome"]]),
+        json!([409, "idempotency_key_expired", "unknown"])
+    );
 }
 
 #[test]

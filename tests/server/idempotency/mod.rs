@@ -37,6 +37,7 @@ fn keys_are_counted_after_a_start_and_deleted_after_their_retention() {
     wait_until("the key is free again", || increment(&server, "a") == 2);
     assert!(began.elapsed() >= Duration::from_secs(2), "it was forgotten early");
     wait_until("all are deleted", || keys_in(&server) == 0);
+    server.printed(&["compact"]);
     stop(server);
     assert_eq!(increment(&start("1h"), "a"), 3);
 }

@@ -2,31 +2,39 @@
 
 use std::io::{BufRead, BufReader, PipeReader, Read, Write};
 use std::os::unix::net::UnixStream;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use ombak::internals::control::ControlRequest;
+use serde_json::json;
 use tempfile::TempDir;
 
 use crate::dumps::{expect_refusal, succeeded};
 use crate::in_process::request;
 use crate::requests::put;
-use crate::support::{Server, http_get, ombak, serve, skip, stop, wait_until};
+use crate::support::{Env, Server, http_get, ombak, serve, skip, stop, wait_until};
+use crate::v1::{Client, key};
 
-/// Syncs hang while the file in `HANG_FILE` exists.
-const LIBRARY: &str = r#"
+const HANG: &str = r#"
+#include <errno.h>
 #include <stdlib.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
-static int hang(long call, int file) {
-    while (access(getenv("HANG_FILE"), F_OK) == 0) usleep(10000);
-    return syscall(call, file);
-}
-
-int fdatasync(int file) { return hang(SYS_fdatasync, file); }
-int fsync(int file) { return hang(SYS_fsync, file); }
+static int is_hung(void) { return access(getenv("HANG_FILE"), F_OK) == 0; }
+static void hang(void) { while (is_hung()) usleep(10000); }
 "#;
+const SYNCS: &str = "
+int fdatasync(int file) { hang(); return syscall(SYS_fdatasync, file); }
+int fsync(int file) { hang(); return syscall(SYS_fsync, file); }
+";
+/// The system has cached nothing.
+const READS: &str = "
+long pread64(int file, void *to, size_t size, long at) { hang(); return syscall(SYS_pread64, file, to, size, at); }
+long preadv64v2() { errno = EAGAIN; return -1; }
+long preadv2() { errno = EAGAIN; return -1; }
+";
 
 const BLOCKED_LINES: &str = r#"ombak_log_lines_dropped_total{reason="blocked"}"#;
 
@@ -34,22 +42,64 @@ fn probe(server: &Server, path: &str) -> u16 {
     http_get(server.http.unwrap(), path, &[]).0
 }
 
-#[test]
-fn a_hung_disk_fails_the_health_checks_until_it_responds() {
+/// Starts a server in which some calls hang while the file `hang` exists in `dir`.
+fn server_with_hanging(calls: &str, dir: &Path, env: Env) -> Option<Server> {
     if ombak().env("LD_TRACE_LOADED_OBJECTS", "1").arg("--version").output().unwrap().stdout.starts_with(b"ombak ") {
-        return skip("a statically linked program ignores LD_PRELOAD");
+        skip("a statically linked program ignores LD_PRELOAD");
+        return None;
     }
-    let dir = tempfile::tempdir().unwrap();
-    let [source, library, hang] = ["disk.c", "disk.so", "hang"].map(|name| dir.path().join(name));
-    std::fs::write(&source, LIBRARY).unwrap();
+    let [source, library, hang] = ["disk.c", "disk.so", "hang"].map(|name| dir.join(name));
+    std::fs::write(&source, [HANG, calls].concat()).unwrap();
     let mut compiler = Command::new(std::env::var("CC").unwrap_or_else(|_| "cc".into()));
     succeeded(compiler.args(["-shared", "-fPIC", "-o"]).args([&library, &source]).output().unwrap());
-    let mut server = Server::start_with(&[
-        ("LD_PRELOAD", library.to_str().unwrap()),
-        ("HANG_FILE", hang.to_str().unwrap()),
-        ("OMBAK_ARCHIVE_URL", &format!("file://{}/archive", dir.path().display())),
-        ("OMBAK_WORKER_THREADS", "1"),
-    ]);
+    let [library, hang] = [&library, &hang].map(|path| path.to_str().unwrap());
+    Some(Server::start_with(
+        &[&[("LD_PRELOAD", library), ("HANG_FILE", hang), ("OMBAK_WORKER_THREADS", "1")], env].concat(),
+    ))
+}
+
+#[test]
+#[cfg(target_env = "gnu")]
+fn a_hung_read_stalls_only_the_requests_that_need_it() {
+    let dir = tempfile::tempdir().unwrap();
+    // So little memory keeps no large flushed memtable.
+    let Some(mut server) = server_with_hanging(READS, dir.path(), &[("OMBAK_STORE_MEMORY_BYTES_MAX", "32MiB")]) else {
+        return;
+    };
+    let client = &mut Client::of(&server);
+    let members: Vec<_> = (0..20_000).map(|number| format!("{number:05}{:0400}", 0)).collect();
+    client.write("POST", &key("sets", "large"), json!({ "add_all": members }));
+    server.printed(&["compact"]);
+    client.write("POST", &key("counters", "hot"), json!(1));
+    // The header of the set is cached now, but not its members.
+    client.get(&(key("sets", "large") + "/members?limit=1"));
+
+    std::thread::scope(|scope| {
+        // A failed assertion also ends the hang.
+        let hang = tempfile::Builder::new().prefix("hang").rand_bytes(0).tempfile_in(dir.path()).unwrap();
+        let server = &server;
+        let read = |path: String| scope.spawn(move || Client::patient(server).get(&path));
+        let lookups: Vec<_> = (0..40).map(|_| read(key("sets", "large") + "/members/" + &members[15_000])).collect();
+        let scan = read(key("sets", "large"));
+        wait_until("the file is logged", || {
+            server.logged("a disk read is slow").iter().any(|it| it.contains("tables"))
+        });
+        assert_eq!(["/livez", "/readyz", "/metrics"].map(|path| probe(server, path)), [200; 3]);
+        client.write("POST", &key("counters", "hot"), json!(1));
+        assert_eq!(client.get(&key("counters", "hot"))["value"], 2);
+        assert!(server.failing_status().contains("check the disk"));
+        assert!(!scan.is_finished() && lookups.iter().all(|lookup| !lookup.is_finished()));
+        drop(hang);
+        assert_eq!(scan.join().unwrap()["value"], json!(members));
+    });
+    assert!(server.warnings().iter().all(|warning| warning.contains("a disk read is slow")));
+}
+
+#[test]
+fn a_hung_disk_fails_the_health_checks_until_it_responds() {
+    let dir = tempfile::tempdir().unwrap();
+    let (hang, archive) = (dir.path().join("hang"), format!("file://{}/archive", dir.path().display()));
+    let Some(mut server) = server_with_hanging(SYNCS, dir.path(), &[("OMBAK_ARCHIVE_URL", &archive)]) else { return };
     let (_, alert) = include_str!("../../../deploy/prometheus/alerts.yml").split_once("sync_age_seconds >= ").unwrap();
     let limit: f64 = alert.split(' ').next().unwrap().parse().unwrap();
     let is_alerting = || server.metric("ombak_store_sync_age_seconds") >= limit;

@@ -30,10 +30,18 @@ tests:
       - {series: 'ombak_connections_max{instance="crowded",door="pbc"}', values: 100x20}
       - {series: 'ombak_archive_primary_silence_seconds{instance="healthy"}', values: 30x19 65}
       - {series: 'ombak_archive_primary_silence_seconds{instance="orphaned"}', values: 0+30x20}
+      - {series: 'ombak_idempotency_keys{instance="healthy"}', values: 80x20}
+      - {series: 'ombak_idempotency_keys_max{instance="healthy"}', values: 100x20}
+      - {series: 'ombak_idempotency_keys{instance="crowded"}', values: 81x20}
+      - {series: 'ombak_idempotency_keys_max{instance="crowded"}', values: 100x20}
+      - {series: 'ombak_expiry_delay_seconds{instance="healthy"}', values: 0x19 3600}
+      - {series: 'ombak_expiry_delay_seconds{instance="slow"}', values: 400x20}
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 10m
         exp_samples:
+          - {labels: '{alertname="OmbakKeysNearLimit",instance="crowded"}', value: 1}
+          - {labels: '{alertname="OmbakExpiryBehind",instance="slow"}', value: 1}
           - {labels: '{alertname="OmbakDatacenterUnreachable",instance="partitioned"}', value: 1}
           - {labels: '{alertname="OmbakDatacenterBehind",instance="slow"}', value: 1}
           - {labels: '{alertname="OmbakDatacenterConflict",instance="single"}', value: 1}

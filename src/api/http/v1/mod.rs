@@ -57,7 +57,7 @@ pub(super) const V1_PATH: &str = "/v1";
 impl Api for V1 {
     type Route = Route;
     type Error = Problem;
-    const EXPOSED_HEADERS: &'static str = "Allow, ETag, Idempotent-Replayed";
+    const EXPOSED_HEADERS: &'static str = "Allow, Date, ETag, Idempotent-Replayed";
 
     fn route(&self, head: &Head) -> Route {
         Route::of(head)

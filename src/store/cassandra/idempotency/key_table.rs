@@ -3,7 +3,7 @@
 //! A server notes that its attempt has begun, and then reads the key's rows. Quorums overlap, so of two servers at least one
 //! sees the other, and withdraws. [`reservation`](super::reservation) describes the rest of an attempt.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ use crate::store::cassandra::requests::{Effort, READ_TIME, Requests, Stream};
 use crate::store::cassandra::rows;
 use crate::store::cassandra::sections::{DECISIONS, KEYS};
 use crate::store::cassandra::writer::Writer;
-use crate::store::used_keys::KeyedWrite;
+use crate::store::used_keys::{KeyCount, KeyedWrite};
 use crate::support::join::try_join_all;
 use crate::support::receipt::StoreError;
 use crate::support::sorting::DynSort;
@@ -40,6 +40,8 @@ pub(in crate::store::cassandra) struct KeyTable {
     /// A number that identifies this process.
     holder: u128,
     own: Mutex<Own>,
+    /// The attempts of this server.
+    pub(super) count: KeyCount,
 }
 
 /// What this server knows of its own attempts.
@@ -48,13 +50,20 @@ struct Own {
     last_begun: Time,
     slots: i64,
     free_slots: Vec<i64>,
-    /// The hours that it has listed, each with the number of its attempts.
-    hours: BTreeMap<i64, usize>,
+    /// The hours that it has listed.
+    hours: BTreeSet<i64>,
 }
 
 impl KeyTable {
     pub(in crate::store::cassandra) fn new(writer: Arc<Writer>, claims: Arc<Claims>, holder: u128) -> Arc<Self> {
-        Arc::new(Self { reader: writer.reader.clone(), writer, claims, holder, own: Mutex::default() })
+        Arc::new(Self {
+            reader: writer.reader.clone(),
+            writer,
+            claims,
+            holder,
+            own: Mutex::default(),
+            count: KeyCount::default(),
+        })
     }
 
     pub(super) fn requests(&self) -> &Requests {
@@ -75,10 +84,6 @@ impl KeyTable {
         Time(self.now().0.saturating_sub((retention + self.attempt_time()).as_micros() as u64))
     }
 
-    pub(in crate::store::cassandra) fn count(&self) -> usize {
-        self.own.lock().hours.values().sum()
-    }
-
     /// The attempts with a key that may have written within the retention.
     pub(super) async fn attempts(
         &self,
@@ -95,7 +100,7 @@ impl KeyTable {
             _ if row.key.id != *id => false,
             State::Begun(_) => row.begun >= horizon,
             State::Withdrawn => false,
-            State::Used => row.key.is_kept(retention + skew, now),
+            State::Used => row.key.is_kept(retention, Time(now.0.saturating_sub(skew.as_micros() as u64))),
         });
         Ok(rows)
     }
@@ -150,12 +155,13 @@ impl KeyTable {
     /// Writes new rows, after their hours are listed.
     pub(super) async fn add(&self, rows: &[KeyRow], effort: Effort) -> Result<(), StoreError> {
         for hour in rows.iter().map(|row| hour_of(row.begun)) {
-            if !self.own.lock().hours.contains_key(&hour) {
+            if !self.own.lock().hours.contains(&hour) {
                 let changes = vec![mark(key_rows::hour_row(hour), self.now())];
                 self.requests().write(&Mutation { partition: key_rows::hours(), changes }, effort).await?;
+                self.own.lock().hours.insert(hour);
             }
-            *self.own.lock().hours.entry(hour).or_default() += 1;
         }
+        rows.iter().for_each(|row| self.count.add(&row.key));
         self.requests().write_all(&rows.iter().map(KeyRow::mutation).collect::<Vec<_>>(), effort).await
     }
 
@@ -198,7 +204,7 @@ impl KeyTable {
             self.requests().write_all(&shards, effort).await?;
             self.requests().write(&deletion(key_rows::hours(), Slice::of(key_rows::hour_row(hour))), effort).await?;
         }
-        self.own.lock().hours.retain(|hour, _| *hour >= first);
+        self.own.lock().hours.retain(|hour| *hour >= first);
         Ok(())
     }
 

@@ -172,7 +172,7 @@ impl KeyTable {
                 return Ok(Err(used.key.fingerprint));
             }
             if found.is_empty() {
-                if self.count() >= limits.keys_max {
+                if !self.count.admits(&write, limits, self.now()) {
                     return Err(StoreError::TooManyKeys);
                 }
                 let (row, proof) = self.begin(write);

@@ -1,5 +1,7 @@
 //! Offers the [table of idempotency keys](super::key_table) to the engine.
 
+use std::time::Duration;
+
 use super::key_table::TIMED_OUT;
 use super::reservation::{RemoteReads, Reservation};
 use crate::domain::idempotency::UsedKey;
@@ -39,17 +41,17 @@ impl UsedKeys for CassandraStore {
         Box::pin(self.keys.load(keys))
     }
 
-    fn forget(&self, limits: KeyLimits) -> StoreFuture<'_, ()> {
+    fn forget(&self, retention: Duration) -> StoreFuture<'_, ()> {
         Box::pin(async move {
             let margin = self.options.clock_skew_max + wall_clock::unconfirmed_lead();
-            let horizon = self.keys.horizon(limits.retention + margin);
+            let horizon = self.keys.horizon(retention + margin);
             self.check_time()?;
             self.keys.forget_before(horizon).await
         })
     }
 
-    fn count(&self) -> usize {
-        self.keys.count()
+    fn count(&self, retention: Duration) -> usize {
+        self.keys.count.live(retention, self.keys.now())
     }
 }
 

@@ -61,6 +61,7 @@ pub(super) fn is_bad_file(error: &io::Error) -> bool {
 /// An error of the crate.
 pub(super) fn tables_error(error: lsm_tree::Error) -> StoreError {
     match error {
+        lsm_tree::Error::Io(error) if error.kind() == ErrorKind::WouldBlock => StoreError::DiskBusy,
         lsm_tree::Error::Io(error) => {
             StoreError::Failed { kind: FailureKind::of(&error), reason: format!("cannot write table files: {error}") }
         }

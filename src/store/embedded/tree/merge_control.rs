@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use lsm_tree::compaction::filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict};
 use parking_lot::{Mutex, MutexGuard};
@@ -13,6 +14,7 @@ use super::pieces::{Collector, Owners};
 use super::writeback::{Syncs, Writeback};
 use crate::store::embedded::disk_space::DiskSpace;
 use crate::store::embedded::throttle::{FREE_RUNS, RUNS_PRESSING};
+use crate::store::embedded::{row_key, row_value};
 use crate::store::pacing::{self, Pacer, SLACK_IF_AWAITED};
 use crate::support::activity;
 
@@ -38,6 +40,8 @@ pub(super) struct MergeControl {
     /// The number of runs of new tables, as of the last change.
     new_runs: AtomicUsize,
     current: Mutex<Current>,
+    /// Merges keep all idempotency keys until this is known.
+    pub(super) key_retention: Mutex<Option<Duration>>,
 }
 
 /// The running merge, or the last one.
@@ -110,6 +114,7 @@ pub(super) struct MergeFilters(pub(super) Arc<MergeControl>, pub(super) Owners);
 struct MergeFilter {
     control: Arc<MergeControl>,
     collector: Collector,
+    key_retention: Option<Duration>,
     writeback: Writeback,
     pacer: Pacer,
 }
@@ -124,7 +129,8 @@ impl Factory for MergeFilters {
 
     fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
         let (control, collector) = (self.0.clone(), self.1.collector());
-        Box::new(MergeFilter { writeback: Writeback::new(&control.syncs), control, collector, pacer: Pacer::begin() })
+        let (writeback, key_retention) = (Writeback::new(&control.syncs), *control.key_retention.lock());
+        Box::new(MergeFilter { writeback, control, collector, key_retention, pacer: Pacer::begin() })
     }
 }
 
@@ -133,8 +139,14 @@ impl CompactionFilter for MergeFilter {
         if self.control.is_stopping() {
             return Err(io::Error::from(ErrorKind::Interrupted).into());
         }
-        let bytes = row.key().len() + row.value()?.len();
-        let verdict = self.collector.verdict(&row)?;
+        let value = row.value()?;
+        let bytes = row.key().len() + value.len();
+        // This may uncover an older version of the row, but that one is checked against its own time.
+        let is_expired_key =
+            self.key_retention.filter(|_| row.key().starts_with(row_key::used_keys())).is_some_and(|retention| {
+                row_value::decode_used_key(row.key(), &value).is_ok_and(|key| !row_value::is_kept(&key, retention))
+            });
+        let verdict = if is_expired_key { Verdict::Destroy } else { self.collector.verdict(&row)? };
         let written_bytes = if matches!(verdict, Verdict::Keep) { bytes } else { 0 };
         if self.writeback.note(written_bytes, || self.control.slack())? || self.control.space.is_claimed() {
             self.control.note_piece(row.key())?;

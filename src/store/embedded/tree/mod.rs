@@ -12,7 +12,6 @@ pub(crate) mod counts;
 mod cursors;
 mod damage;
 mod deletion;
-mod disk_waits;
 pub(crate) mod empty_ranges;
 pub(crate) mod extents;
 pub(crate) mod file_fault;
@@ -55,7 +54,6 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use self::changes::Changes;
 use self::counts::{Counters, RowCounts};
-use self::disk_waits::DiskWaits;
 use self::empty_ranges::EmptyRanges;
 use self::garbage::{DELETE_MARK_BYTES, Garbage, deleted_sizes};
 use self::layers::{Layers, TreeView, write_rows};
@@ -148,11 +146,6 @@ impl Tree {
 
     pub(crate) fn tables(&self) -> &Tables {
         &self.0.tables
-    }
-
-    /// Tells whether look-ups in the tables wait for the disk.
-    pub(crate) fn disk_waits(&self) -> &DiskWaits {
-        self.0.tables.disk_waits()
     }
 
     fn layers(&self) -> Arc<Layers> {
@@ -295,11 +288,13 @@ impl Tree {
         position: LogPosition,
     ) -> SequenceNumber {
         let sequence = SequenceNumber(self.0.visible.load(Ordering::Relaxed) + 1);
+        let mut has_replaced_bulks = false;
         for changes in changes {
+            has_replaced_bulks |= !changes.replaced.is_empty();
             write_rows(active, &self.0.counters, &self.0.empty_ranges, changes, sequence, position);
         }
         self.0.visible.store(sequence.0, Ordering::Release);
-        if sequence.0.is_multiple_of(WRITES_PER_GENERATION) {
+        if sequence.0.is_multiple_of(WRITES_PER_GENERATION) || has_replaced_bulks {
             let oldest = self.begin_generation(|_| {});
             active.let_go(oldest);
         }

@@ -116,7 +116,7 @@ impl TableFiles {
             Some(Run { level: files.first()?.listed.level, tables })
         };
         let runs = self.files.chunk_by(|a, b| a.listed.run == b.listed.run).map(run).collect::<Option<_>>()?;
-        self.is_listed.then(|| TableSet { runs, disk_waits: Arc::default(), damaged: Arc::default() })
+        self.is_listed.then(|| TableSet { runs, damaged: Arc::default() })
     }
 }
 
@@ -137,7 +137,7 @@ impl ReadShare {
 pub(super) fn reopen(tables: &TableSet) -> (TableSet, ReadShare) {
     let cache = Arc::new(Cache::with_capacity_bytes(OWN_CACHE_BYTES));
     let (descriptors, metrics) = (Arc::new(DescriptorTable::new(OWN_FILES_MAX)), Arc::default());
-    let mut reopened = TableSet { disk_waits: Arc::default(), ..tables.clone() };
+    let mut reopened = tables.clone();
     for Run { level, tables } in &mut reopened.runs {
         for table in tables {
             let listed =

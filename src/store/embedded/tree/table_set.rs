@@ -10,7 +10,6 @@ use lsm_tree::{InternalValue, Slice, Table};
 use super::changes::ChangedRow;
 use super::counts::note_visit;
 use super::damage::DamagedTables;
-use super::disk_waits::DiskWaits;
 use super::pieces::{self, Head};
 use super::view::Range;
 use crate::support::receipt::StoreError;
@@ -23,7 +22,6 @@ const LAST_VERSION: u64 = u64::MAX;
 pub(crate) struct TableSet {
     /// The runs. If several have a row, the first of them has its last version.
     pub(super) runs: Vec<Run>,
-    pub(super) disk_waits: Arc<DiskWaits>,
     pub(super) damaged: Arc<DamagedTables>,
 }
 
@@ -112,25 +110,23 @@ impl TableSet {
     pub(super) fn whole(&self, row: Bytes) -> Result<Bytes, StoreError> {
         let Some(head) = Head::of(&row) else { return Ok(row) };
         let mut pieces = self.rows(&head.pieces());
-        Ok(self.disk_waits.measure(|| head.join(|| pieces.next()))?.unwrap_or(row))
+        Ok(head.join(|| pieces.next())?.unwrap_or(row))
     }
 
     /// A row as the tables have it: a value, or the [head](Head) of a large one.
     pub(super) fn row(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         let hash = Filter::get_hash(key);
-        self.disk_waits.measure(|| {
-            for table in self.runs.iter().filter_map(|run| run.table_of(key)) {
-                let found = table.get(key, LAST_VERSION, hash).or_else(|error| {
-                    let error = self.damaged.note(table, error);
-                    // The damage may be in the filter alone, which a range does not read.
-                    table.range(Slice::from(key)..=Slice::from(key)).next().transpose().map_err(|_| error)
-                });
-                if let Some(version) = found? {
-                    return Ok((!version.is_tombstone()).then(|| version.value.into()));
-                }
+        for table in self.runs.iter().filter_map(|run| run.table_of(key)) {
+            let found = table.get(key, LAST_VERSION, hash).or_else(|error| {
+                let error = self.damaged.note(table, error);
+                // The damage may be in the filter alone, which a range does not read.
+                table.range(Slice::from(key)..=Slice::from(key)).next().transpose().map_err(|_| error)
+            });
+            if let Some(version) = found? {
+                return Ok((!version.is_tombstone()).then(|| version.value.into()));
             }
-            Ok(None)
-        })
+        }
+        Ok(None)
     }
 
     /// The rows of a range in order. Of a large value, they have only the [head](Head).

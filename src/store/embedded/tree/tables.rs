@@ -26,7 +26,6 @@ use parking_lot::Mutex;
 use super::blocks::BLOCK_SIZE_BYTES;
 use super::damage::{DamagedTables, is_damage, tables_error};
 use super::deletion;
-use super::disk_waits::DiskWaits;
 use super::garbage::Garbage;
 use super::merge_control::{MergeControl, MergeFilters};
 use super::pieces::Owners;
@@ -69,7 +68,6 @@ pub(crate) struct Tables {
     pub(super) garbage: Arc<Garbage>,
     pub(super) control: Arc<MergeControl>,
     pub(super) damaged: Arc<DamagedTables>,
-    disk_waits: Arc<DiskWaits>,
     flushed_bytes: AtomicU64,
     pub(super) merged_bytes: AtomicU64,
     pub(crate) sizing: Sizing,
@@ -147,7 +145,6 @@ impl Tables {
             garbage: Arc::default(),
             control,
             damaged: Arc::default(),
-            disk_waits: Arc::default(),
             flushed_bytes: AtomicU64::new(0),
             merged_bytes: AtomicU64::new(0),
             sizing: Sizing::default(),
@@ -173,10 +170,6 @@ impl Tables {
         }
     }
 
-    pub(crate) fn disk_waits(&self) -> &DiskWaits {
-        &self.disk_waits
-    }
-
     pub(crate) fn space(&self) -> &DiskSpace {
         &self.control.space
     }
@@ -188,7 +181,7 @@ impl Tables {
         for (level, of_level) in version.iter_levels().enumerate() {
             runs.extend(of_level.iter().map(|run| Run { level, tables: run.iter().cloned().collect() }));
         }
-        let set = TableSet { runs, disk_waits: self.disk_waits.clone(), damaged: self.damaged.clone() };
+        let set = TableSet { runs, damaged: self.damaged.clone() };
         self.control.note_new_runs(set.new_runs());
         set
     }
@@ -327,6 +320,11 @@ impl Tables {
     /// Notes that there are no clients to give way to.
     pub(crate) fn hurry(&self) {
         self.control.hurry();
+    }
+
+    /// Lets merges drop the idempotency keys that have expired.
+    pub(crate) fn keep_keys_for(&self, retention: std::time::Duration) {
+        *self.control.key_retention.lock() = Some(retention);
     }
 
     pub(crate) fn is_hurried(&self) -> bool {

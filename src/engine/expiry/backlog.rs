@@ -1,0 +1,86 @@
+//! Slows down writes to objects that can expire while the removal of expired objects is late. Priorities alone cannot
+//! make that one task keep up with any number of writers.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use crossbeam_utils::CachePadded;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+/// The writes that may run ahead of the checks.
+const BURST_WRITES: u64 = 4096;
+/// With more than one check for each write, the backlog shrinks.
+const CHECKS_PER_WRITE: u64 = 2;
+/// If no check ends for this long, the removal is stuck, and writers stop waiting for it.
+const PATIENCE: Duration = Duration::from_millis(500);
+const UNLIMITED: u64 = u64::MAX;
+
+pub(in crate::engine) struct Backlog {
+    writes: CachePadded<AtomicU64>,
+    /// The count of `writes` up to which writers may proceed.
+    allowed: watch::Sender<u64>,
+    delay_s: AtomicU64,
+}
+
+impl Default for Backlog {
+    fn default() -> Self {
+        Self { writes: CachePadded::default(), allowed: watch::Sender::new(UNLIMITED), delay_s: AtomicU64::new(0) }
+    }
+}
+
+impl Backlog {
+    /// How long the next check has been due.
+    pub(in crate::engine) fn delay(&self) -> Duration {
+        Duration::from_secs(self.delay_s.load(Ordering::Relaxed))
+    }
+
+    /// Waits until writes to so many objects may begin.
+    pub(in crate::engine) async fn admit(&self, objects: usize) {
+        let first = self.writes.fetch_add(objects as u64, Ordering::Relaxed);
+        if first >= *self.allowed.borrow() {
+            Box::pin(self.wait_for(first)).await;
+        }
+    }
+
+    async fn wait_for(&self, write: u64) {
+        let mut allowed = self.allowed.subscribe();
+        while write >= *allowed.borrow_and_update() {
+            if timeout(PATIENCE, allowed.changed()).await.is_err() {
+                self.allowed.send_replace(UNLIMITED);
+            }
+        }
+    }
+
+    /// Notes the end of some checks. Returns whether writers are about to wait for the next ones.
+    pub(super) fn note_checks(&self, checks: usize, delay: Duration, is_late: bool) -> bool {
+        self.delay_s.store(delay.as_secs(), Ordering::Relaxed);
+        let writes = self.writes.load(Ordering::Relaxed);
+        let earned = self.allowed.borrow().saturating_add(checks as u64 / CHECKS_PER_WRITE);
+        let allowed = if is_late { earned.min(writes + BURST_WRITES) } else { UNLIMITED };
+        self.allowed.send_replace(allowed);
+        allowed < writes + BURST_WRITES / 2
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures_util::poll;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn writes_wait_for_late_checks_unless_those_are_stuck() {
+        let backlog = Backlog::default();
+        assert!(!backlog.note_checks(0, Duration::ZERO, true));
+        assert!(poll!(pin!(backlog.admit(BURST_WRITES as usize))).is_ready());
+        let (mut first, mut second) = (pin!(backlog.admit(1)), pin!(backlog.admit(1)));
+        assert!(poll!(&mut first).is_pending() && poll!(&mut second).is_pending());
+        assert!(backlog.note_checks(2, Duration::ZERO, true));
+        assert!(poll!(first).is_ready() && poll!(&mut second).is_pending());
+        second.await;
+        assert!(poll!(pin!(backlog.admit(1))).is_ready());
+    }
+}
