@@ -116,7 +116,7 @@ impl Inner {
             return Ok(Removal::Undecided);
         }
         let margin = policy.margin + wall_clock::unconfirmed_lead();
-        self.remove_expired(name, (&policy.expiry, margin), consulted, demand).await
+        self.try_to_remove(name, (&policy.expiry, margin), (consulted, true), demand).await
     }
 }
 

@@ -47,8 +47,7 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
             known = (rules.latest, rules.all().any(|it| it.policy.expiry.is_on() && it.policy.margin < MARGIN));
         }
         if rules.latest > 0 {
-            let pause = if known.1 { Duration::ZERO } else { PAUSE };
-            report(process_due(&inner, pause + LATE_AFTER).await);
+            report(process_due(&inner, known.1).await);
         }
         // Entries become due at whole seconds.
         let into_second = Duration::from_millis(inner.clock.wall().subsec_millis().into());
@@ -61,7 +60,7 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
     }
 }
 
-async fn process_due(inner: &Inner, late_after: Duration) -> Result<(), StoreError> {
+async fn process_due(inner: &Inner, is_awaited: bool) -> Result<(), StoreError> {
     let Some(mut pacer) = inner.removers.begin_despite_fence().await else { return Ok(()) };
     let checked = AtomicUsize::new(0);
     let check = |names: Vec<_>| {
@@ -74,7 +73,9 @@ async fn process_due(inner: &Inner, late_after: Duration) -> Result<(), StoreErr
         let Some(delay) = inner.store.expiry_queue().process(now, &check).await? else { break };
         let removed = (inner.expired_count() - expired) as usize;
         expired += removed as u64;
-        if inner.expiry_backlog.note_checks(checked.swap(0, Ordering::Relaxed), delay, delay > late_after) {
+        let is_late = delay > if is_awaited { LATE_AFTER } else { PAUSE + LATE_AFTER };
+        let has_waiting_writers = inner.expiry_backlog.note_checks(checked.swap(0, Ordering::Relaxed), delay, is_late);
+        if has_waiting_writers || (is_late && is_awaited) {
             pacer = inner.removers.skip_rest();
         } else {
             inner.removers.rest_despite_fence(&mut pacer, removed, PAGE_ENTRIES.saturating_sub(removed)).await;

@@ -160,6 +160,14 @@ impl Inner {
         consulted: Time,
         demand: Demand,
     ) -> Result<Removal, EngineError> {
+        // In a local store, reading the age costs less than reading the object.
+        if !self.is_shared() {
+            match self.lifetime(name, expiry, demand, &mut Receipt::default()).await? {
+                None => return Ok(Removal::Gone),
+                Some(it) if it.is_alive(self.clock.wall().saturating_sub(margin)) => return Ok(Removal::Alive),
+                Some(_) => {}
+            }
+        }
         self.try_to_remove(name, (expiry, margin), (consulted, true), demand).await
     }
 
@@ -178,14 +186,6 @@ impl Inner {
     ) -> Result<Removal, EngineError> {
         // What is removed depends on what was read, so both must meet.
         let demand = Demand { level: demand.level.at_least_majority(), ..demand };
-        // In a local store, reading the age costs less than reading the object.
-        if !self.is_shared() {
-            match self.lifetime(name, expiry, demand, &mut Receipt::default()).await? {
-                None => return Ok(Removal::Gone),
-                Some(it) if it.is_alive(self.clock.wall().saturating_sub(margin)) => return Ok(Removal::Alive),
-                Some(_) => {}
-            }
-        }
         // A datacenter that has missed a shortened deadline can extend it at any later time, so it must be consulted.
         let complete_until = self.store.mode().datacenters().map(|datacenters| datacenters.complete_until(name));
         let known_until = complete_until.map(|time| if expiry.register().is_some() { Time(0) } else { time });

@@ -52,7 +52,7 @@ impl<'a> Cursors<'a> {
 
     /// Adds the rows of a memtable from `start` on.
     pub(super) fn add(&mut self, memtable: &'a Memtable, start: Bound<&[u8]>) {
-        if let Some(first) = memtable.first_listed(start) {
+        if let Some(first) = memtable.first_listed(start, self.end) {
             self.add_cursor(Place::List(first));
         }
         let ControlFlow::Continue(()) = memtable.visit_bulks::<Infallible>(self.sequence, |linked| {

@@ -21,7 +21,8 @@ use parking_lot::{Mutex, RwLock};
 use super::blocks::pinned_bytes;
 use super::bulk::Bulk;
 use super::large_rows::LargeRows;
-use super::view::Range;
+use super::view::{Range, is_before};
+use crate::store::embedded::row_key;
 use crate::support::receipt::watermark::LogPosition;
 
 /// The memory for a row without its key and value, in bytes. It includes the nodes, the handles and the overhead of the
@@ -44,6 +45,11 @@ pub(crate) struct Memtable {
     by_key: Box<[RwLock<HashTable<Arc<Row>>>]>,
     hasher: RandomState,
     in_order: SkipMap<Bytes, Arc<Row>>,
+    /// Idempotency keys that are not in that list yet. They are random and rarely scanned, and adding them in order
+    /// later costs a fraction.
+    unlisted_keys: Mutex<Vec<Arc<Row>>>,
+    /// Held while they are added.
+    listing: Mutex<()>,
     /// Bulks in the order in which they were written. There are few, and often none. Readers clone the list, so that a
     /// write never waits for their searches.
     bulks: RwLock<Arc<Vec<Linked>>>,
@@ -164,6 +170,8 @@ impl Default for Memtable {
             by_key: (0..PARTS).map(|_| RwLock::default()).collect(),
             hasher: RandomState::new(),
             in_order: SkipMap::new(),
+            unlisted_keys: Mutex::default(),
+            listing: Mutex::default(),
             bulks: RwLock::default(),
             large_rows: LargeRows::default(),
             bulk_count: AtomicUsize::new(0),
@@ -221,7 +229,11 @@ impl Memtable {
                 self.pinned_bytes.store(self.pinned_bytes() + pinned_bytes(key.len()), Ordering::Relaxed);
                 let row = Arc::new(Row { key: key.clone(), versions });
                 let put_key = is_put.then(|| key.clone());
-                self.in_order.insert(key, row.clone());
+                if is_put && key.starts_with(row_key::used_keys()) {
+                    self.unlisted_keys.lock().push(row.clone());
+                } else {
+                    self.in_order.insert(key, row.clone());
+                }
                 let mut part = self.part(hash).write();
                 part.insert_unique(hash, row, |row| self.hasher.hash_one(&row.key[..]));
                 put_key
@@ -373,9 +385,23 @@ impl Memtable {
         in_bulk.break_value().unwrap_or(false)
     }
 
-    /// The first row of the ordered list from `start` on.
-    pub(super) fn first_listed(&self, start: Bound<&[u8]>) -> Option<Entry<'_>> {
-        self.in_order.lower_bound::<[u8]>(start)
+    /// The ordered list, with all rows of a range.
+    fn listed(&self, (start, end): (Bound<&[u8]>, Bound<&[u8]>)) -> &SkipMap<Bytes, Arc<Row>> {
+        let keys = row_key::used_keys();
+        let begins_later =
+            matches!(start, Bound::Included(start) | Bound::Excluded(start) if start.get(..1) > Some(keys));
+        if !begins_later && is_before(keys, end) {
+            let _listing = self.listing.lock();
+            let mut rows = mem::take(&mut *self.unlisted_keys.lock());
+            rows.sort_by_cached_key(|row| row.key.first_chunk::<16>().map(|start| u128::from_be_bytes(*start)));
+            rows.into_iter().for_each(|row| _ = self.in_order.insert(row.key.clone(), row));
+        }
+        &self.in_order
+    }
+
+    /// The first row of the ordered list from `start` on. The caller reads no row beyond `end`.
+    pub(super) fn first_listed(&self, start: Bound<&[u8]>, end: Bound<&[u8]>) -> Option<Entry<'_>> {
+        self.listed((start, end)).lower_bound::<[u8]>(start)
     }
 
     /// The rows of a range as of a sequence number, in reverse order: those of the ordered list, and of each bulk.
@@ -384,7 +410,7 @@ impl Memtable {
         range: &'a Range,
         sequence: SequenceNumber,
     ) -> Vec<Box<dyn Iterator<Item = (Bytes, Version)> + 'a>> {
-        let listed = self.in_order.range::<[u8], _>(range.bounds()).rev();
+        let listed = self.listed(range.bounds()).range::<[u8], _>(range.bounds()).rev();
         let mut all: Vec<Box<dyn Iterator<Item = _>>> =
             vec![Box::new(listed.filter_map(move |row| Some((row.key().clone(), row.value().at(sequence)?))))];
         for linked in self.bulks().iter().filter(|linked| linked.is_visible(sequence)).cloned() {
@@ -404,7 +430,10 @@ impl Memtable {
     /// The last version of every row, in the order of keys.
     pub(crate) fn last_versions(&self) -> impl Iterator<Item = (Bytes, Option<Bytes>)> {
         let last = SequenceNumber(u64::MAX);
-        let mut rows = self.in_order.iter().filter_map(move |row| Some((row.key().clone(), row.value().at(last)?)));
+        let mut rows = self
+            .listed((Bound::Unbounded, Bound::Unbounded))
+            .iter()
+            .filter_map(move |row| Some((row.key().clone(), row.value().at(last)?)));
         let first_row = |linked: &Linked| linked.is_visible(last).then(|| (linked.bulk.key(0), 0, linked.clone()));
         let mut bulks: Vec<_> = self.bulks().iter().filter_map(first_row).collect();
         let mut next_row = rows.next();
