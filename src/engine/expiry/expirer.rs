@@ -74,7 +74,9 @@ async fn process_due(inner: &Inner, is_awaited: bool) -> Result<(), StoreError> 
         let removed = (inner.expired_count() - expired) as usize;
         expired += removed as u64;
         let is_late = delay > if is_awaited { LATE_AFTER } else { PAUSE + LATE_AFTER };
-        let has_waiting_writers = inner.expiry_backlog.note_checks(checked.swap(0, Ordering::Relaxed), delay, is_late);
+        // Passing a stretch of the queue without entries is progress too.
+        let checks = checked.swap(0, Ordering::Relaxed).max(PAGE_ENTRIES);
+        let has_waiting_writers = inner.expiry_backlog.note_checks(checks, delay, is_late);
         if has_waiting_writers || (is_late && is_awaited) {
             pacer = inner.removers.skip_rest();
         } else {
