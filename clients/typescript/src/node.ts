@@ -13,7 +13,7 @@ const transport: Transport = (request) => {
   if (request.streams) return forStreams(request);
   return new Promise((resolve, reject) => {
     const { url, target, method, headers, body, timeoutMs, signal } = request;
-    const response: HttpResponse = { status: 0, contentType: "", isReplayed: false, text: "" };
+    const response: HttpResponse = { status: 0, contentType: "", date: null, isReplayed: false, text: "" };
     const chunks: Buffer[] = [];
     let started: Dispatcher.DispatchController | undefined;
     let failure: Error | undefined;
@@ -49,6 +49,7 @@ const transport: Transport = (request) => {
         onResponseStart(_, status, headers) {
           response.status = status;
           response.contentType = String(headers["content-type"] ?? "");
+          response.date = String(headers.date ?? "");
           response.isReplayed = "idempotent-replayed" in headers;
         },
         onResponseData: (_, chunk) => chunks.push(chunk),

@@ -1,5 +1,6 @@
 // Sends requests: chooses the server, retries, and decides whether a failed write may have been applied.
 
+import { Deadline, ServerClock } from "./clocks.js";
 import { ConditionFailed, NotApplied, OmbakError, OutcomeUnknown, Unavailable } from "./errors.js";
 import { Order, type Turn } from "./order.js";
 import { type HttpResponse, NotSent, type Transport, sleep, withFetch } from "./transport.js";
@@ -52,12 +53,6 @@ export function noResponse(message: string, cause?: unknown): Unavailable {
   return Object.assign(new Unavailable(message, "no_response", { cause }), { outcome: "unknown" });
 }
 
-/** Returns the time that is left. It uses both clocks, because the monotonic one stops while the machine sleeps. */
-function deadline(ms: number): () => number {
-  const [monotonic, wall] = [performance.now() + ms, Date.now() + ms];
-  return () => Math.min(monotonic - performance.now(), wall - Date.now());
-}
-
 /** Accepts only the response that the route defines, because a proxy may send a page of its own. */
 function resultOf(url: string, { expects }: Request, response: HttpResponse): Body {
   const { status, contentType, text, stream } = response;
@@ -79,11 +74,23 @@ function resultOf(url: string, { expects }: Request, response: HttpResponse): Bo
 /** What the attempts of one write have shown so far. */
 export class Outcome {
   #isUncertain = false;
+  /** The source of a generated key. */
+  #clock?: ServerClock;
 
-  constructor(readonly idempotencyKey?: string) {}
+  /** If the write is keyed and has no key, it gets one when it is first sent. */
+  constructor(
+    private idempotencyKey?: string,
+    readonly isKeyed = false,
+  ) {}
 
-  note(error: OmbakError): void {
+  key(clock: ServerClock): string {
+    return (this.idempotencyKey ??= (this.#clock = clock).newKey());
+  }
+
+  /** `idempotencyKey` is that of a batch's write, if it has its own. */
+  note(error: OmbakError, idempotencyKey?: string): void {
     this.#isUncertain ||= error.outcome === "unknown";
+    if (!idempotencyKey && error.code === "idempotency_key_expired") this.#clock?.distrust();
   }
 
   conclude(error: OmbakError, idempotencyKey = this.idempotencyKey): OmbakError {
@@ -99,6 +106,7 @@ export class Session {
   readonly #options: ClientOptions;
   readonly #transport: Transport;
   readonly #order = new Order();
+  readonly #clocks: Map<string, ServerClock>;
   #url: string;
   #trustedUntil = 0;
 
@@ -121,6 +129,7 @@ export class Session {
     this.#timeoutMs = timeoutMs;
     this.#options = options;
     this.#transport = options.fetch ? withFetch(options.fetch) : transport;
+    this.#clocks = new Map(this.#urls.map((url) => [url, new ServerClock(timeoutMs)]));
     this.#url = this.#urls[0];
   }
 
@@ -132,8 +141,8 @@ export class Session {
   async inOrder<T>(turn: Turn, write: () => Promise<T>): Promise<T> {
     this.#order.enter(turn);
     try {
-      for (let blocker: Turn | undefined, left; (blocker = this.#order.blocker(turn));) {
-        const ms = (left ??= deadline(this.#timeoutMs))();
+      for (let blocker: Turn | undefined, deadline; (blocker = this.#order.blocker(turn));) {
+        const ms = (deadline ??= new Deadline(this.#timeoutMs)).left();
         if (ms <= 0) throw new Unavailable("an earlier write to the same key has not ended in time", "unavailable");
         const { waiters } = blocker;
         await new Promise<void>((resolve) => {
@@ -152,17 +161,17 @@ export class Session {
     const { outcome, signal, target } = request;
     if (target.length > URL_BYTES_MAX)
       throw new RangeError(`the key or query is too long for a URL of ${URL_BYTES_MAX} bytes`);
-    const left = deadline(this.#timeoutMs);
+    const deadline = new Deadline(this.#timeoutMs);
     // A lost request must leave time for another attempt, but a slow one must get longer each time.
     let limitMs = this.#timeoutMs / 3;
     for (let pauseMs = PAUSE_MIN_MS; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MAX_MS)) {
       const began = performance.now();
       try {
-        return await this.#attempt(request, limitMs, left);
+        return await this.#attempt(request, limitMs, deadline);
       } catch (error) {
         if (!(error instanceof OmbakError)) throw error;
         outcome?.note(error);
-        if (!(error instanceof Unavailable) || left() <= pauseMs) throw outcome?.conclude(error) ?? error;
+        if (!(error instanceof Unavailable) || deadline.left() <= pauseMs) throw outcome?.conclude(error) ?? error;
         if (performance.now() - began >= 0.9 * limitMs) limitMs *= 2;
         await this.pause(error, signal, pauseMs);
       }
@@ -177,14 +186,18 @@ export class Session {
     await sleep((pauseMs * (1 + Math.random())) / 2, signal);
   }
 
-  async #attempt(request: Request, limitMs: number, left: () => number): Promise<Body> {
-    if (this.#urls.length > 1 && performance.now() >= this.#trustedUntil) await this.#chooseServer(limitMs / 2, left);
-    const { method, body, streams, signal, waitMs = 0 } = request;
+  async #attempt(request: Request, limitMs: number, deadline: Deadline): Promise<Body> {
+    if (this.#urls.length > 1 && performance.now() >= this.#trustedUntil) {
+      await this.#chooseServer(limitMs / 2, deadline);
+    }
+    const { method, body, outcome, streams, signal, waitMs = 0 } = request;
     const url = this.#url;
+    const clock = this.#clocks.get(url)!;
     const headers = { ...this.#headers, ...request.headers };
+    if (outcome?.isKeyed) headers["Idempotency-Key"] = outcome.key(clock);
     if (body) headers["Content-Type"] = "application/json";
     // The process may have been frozen, and the server may have forgotten the idempotency key since.
-    const leftMs = left();
+    const leftMs = deadline.left();
     if (leftMs <= 0) throw new Unavailable(`${url}: the time limit has passed`, "unreachable");
     const timeoutMs = Math.max(Math.min(limitMs, leftMs), PAUSE_MIN_MS) + waitMs;
     let response;
@@ -206,18 +219,19 @@ export class Session {
       throw cause instanceof NotSent ? new Unavailable(message, "unreachable", { cause }) : noResponse(message, cause);
     }
     const result = resultOf(url, request, response);
+    clock.read(response.date, deadline);
     const error = request.review?.(result);
     if (error) throw error;
     return result;
   }
 
-  async #chooseServer(limitMs: number, left: () => number): Promise<void> {
+  async #chooseServer(limitMs: number, deadline: Deadline): Promise<void> {
     // Concurrent requests need not repeat a routine check.
     if (this.#trustedUntil) this.#trustedUntil = performance.now() + RECHECK_MS;
     const reasons = [];
     for (const url of new Set([this.#url, ...this.#urls])) {
       try {
-        const timeoutMs = Math.max(Math.min(limitMs, left()), PAUSE_MIN_MS);
+        const timeoutMs = Math.max(Math.min(limitMs, deadline.left()), PAUSE_MIN_MS);
         const { status, text } = await this.#transport({
           url,
           target: "/writez",

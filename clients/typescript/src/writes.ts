@@ -116,9 +116,8 @@ function turnOf(writes: Write[]): Turn {
   );
 }
 
-async function send(session: Session, writes: Write[], request: Request, key = wire.randomId()): Promise<Body> {
-  request.headers = { ...request.headers, "Idempotency-Key": key };
-  request.outcome = new Outcome(key);
+async function send(session: Session, writes: Write[], request: Request, key?: string): Promise<Body> {
+  request.outcome = new Outcome(key, true);
   try {
     return await session.inOrder(turnOf(writes), () => session.send(request));
   } catch (error) {
@@ -175,19 +174,20 @@ export async function sendBatch(session: Session, writes: Write[]): Promise<void
 
 interface Entry {
   write: Write;
-  idempotencyKey: string;
   json: string;
 }
 
-/** A request names each key only once, so that a retry cannot reorder the writes to a key. */
+/**
+ * A request names each key only once, so that a retry cannot reorder the writes to a key. Its writes can then share an
+ * idempotency key, which the server tracks per object.
+ */
 function chunks(writes: Write[]): Entry[][] {
   const all: Map<string, Entry>[] = [];
   let bucket = "";
   let total = 0;
   for (const write of writes) {
     const { place, key } = write.parts;
-    const idempotencyKey = write.idempotencyKey ?? wire.randomId();
-    const json = write.entry({ idempotency_key: idempotencyKey });
+    const json = write.entry({ idempotency_key: write.idempotencyKey });
     // UTF-8 has at most three bytes for each code unit.
     const size = 3 * json.length;
     const last = all[all.length - 1];
@@ -196,7 +196,7 @@ function chunks(writes: Write[]): Entry[][] {
       bucket = place.prefix;
       total = 0;
     }
-    all[all.length - 1].set(key, { write, idempotencyKey, json });
+    all[all.length - 1].set(key, { write, json });
     total += size;
   }
   return all.map((chunk) => [...chunk.values()]);
@@ -204,14 +204,14 @@ function chunks(writes: Write[]): Entry[][] {
 
 /** Appends the result of each write to `errors`. Returns whether later writes may follow. */
 async function sendChunk(session: Session, entries: Entry[], errors: (OmbakError | null)[]): Promise<boolean> {
-  const outcome = new Outcome();
+  const outcome = new Outcome(undefined, true);
   const results = new Map<number, OmbakError | null>();
   const review = (body: Body) => {
     if (body.results.length !== entries.length) return noResponse("the response lacks the results of some writes");
     let transient: OmbakError | undefined;
     for (const [index, result] of (body.results as Body[]).entries()) {
       const error = result.error ? entries[index].write.explain(problem(result.error)) : null;
-      if (error) outcome.note(error);
+      if (error) outcome.note(error, entries[index].write.idempotencyKey);
       if (error instanceof Unavailable) transient = error;
       else if (results.get(index) !== null) results.set(index, error);
     }
@@ -226,9 +226,9 @@ async function sendChunk(session: Session, entries: Entry[], errors: (OmbakError
     if (!(error instanceof OmbakError)) throw error;
     failure = error.cause instanceof OmbakError ? error.cause : error;
   }
-  for (const [index, { idempotencyKey }] of entries.entries()) {
+  for (const [index, { write }] of entries.entries()) {
     const error = results.has(index) ? results.get(index) : failure;
-    errors.push(error ? outcome.conclude(error, idempotencyKey) : null);
+    errors.push(error ? outcome.conclude(error, write.idempotencyKey) : null);
   }
   return failure === null;
 }

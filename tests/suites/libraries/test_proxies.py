@@ -53,7 +53,7 @@ def test_no_proxy_of_the_environment_receives_a_request(server):
 
 def test_no_retry_is_sent_after_the_machine_has_slept(proxy, monkeypatch):
     def sleep_for_a_day(_):
-        monkeypatch.setattr("ombak._session.time", lambda: time.time() + 86400)
+        monkeypatch.setattr("ombak._clocks.time", lambda: time.time() + 86400)
 
     proxy.lose("response", 1)
     with pytest.raises(ombak.OutcomeUnknown):

@@ -6,10 +6,11 @@ from base64 import b64encode
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from time import monotonic, time
+from time import monotonic
 from urllib.parse import quote, urlsplit
 
 from . import _wire as wire
+from ._clocks import Deadline, ServerClock
 from ._drivers import Notify, Send, Sleep, Steps, Wait
 from ._errors import ConditionFailed, NotApplied, OmbakError, OutcomeUnknown, Unavailable
 from ._http import Address, NotSent, Response
@@ -40,25 +41,27 @@ def no_response(message: str) -> Unavailable:
     return error
 
 
-class Deadline:
-    """Uses both clocks, because the monotonic one stops while the machine is suspended."""
-
-    def __init__(self, seconds: float) -> None:
-        self._ends = monotonic() + seconds, time() + seconds
-
-    def left(self) -> float:
-        return min(self._ends[0] - monotonic(), self._ends[1] - time())
-
-
 class Outcome:
     """What the attempts of one write have shown so far."""
 
-    def __init__(self, idempotency_key: str | None = None) -> None:
+    def __init__(self, idempotency_key: str | None = None, is_keyed: bool = False) -> None:
+        """If the write is keyed and has no key, it gets one when it is first sent."""
         self.idempotency_key = idempotency_key
+        self.is_keyed = is_keyed
+        self.clock: ServerClock | None = None
+        """The source of a generated key."""
         self._is_uncertain = False
 
-    def note(self, error: OmbakError) -> None:
+    def key(self, clock: ServerClock) -> str:
+        if self.idempotency_key is None:
+            self.idempotency_key, self.clock = clock.new_key(), clock
+        return self.idempotency_key
+
+    def note(self, error: OmbakError, idempotency_key: str | None = None) -> None:
+        """`idempotency_key` is that of a batch's write, if it has its own."""
         self._is_uncertain |= error._outcome == "unknown"
+        if self.clock and not idempotency_key and error.code == "idempotency_key_expired":
+            self.clock.distrust()
 
     def conclude(self, error: OmbakError, idempotency_key: str | None = None) -> OmbakError:
         if not self._is_uncertain or error._outcome == "refused" or not isinstance(error, NotApplied):
@@ -87,8 +90,9 @@ class Request:
 
 
 class _Server:
-    def __init__(self, url: str) -> None:
+    def __init__(self, url: str, timeout: float) -> None:
         self.url = url
+        self.clock = ServerClock(timeout)
         parts = urlsplit(url)
         is_secure = parts.scheme == "https"
         self.address = Address(parts.hostname or "", parts.port or (443 if is_secure else 80), is_secure)
@@ -117,7 +121,7 @@ class Session:
             self._headers = f"Authorization: Basic {login}\r\n"
         self._timeout = timeout
         self._on_retry = on_retry
-        self._servers = list(map(_Server, urls))
+        self._servers = [_Server(url, timeout) for url in urls]
         self._server = self._servers[0]
         self._trusted_until = 0.0
         self._order = Order()
@@ -171,6 +175,8 @@ class Session:
             yield from self._choose_server(limit / 2, deadline)
         server = self._server
         head = server.head(request.method, "/v1" + request.target) + self._headers + request.headers
+        if request.outcome and request.outcome.is_keyed:
+            head += f"Idempotency-Key: {request.outcome.key(server.clock)}\r\n"
         body = b""
         if request.body is not None:
             body = request.body.encode()
@@ -186,6 +192,7 @@ class Session:
         except OSError as cause:
             raise no_response(f"{server.url}: {cause!r}") from cause
         result = _result(server.url, request, response)
+        server.clock.read(response.headers.get(b"date"), deadline)
         if request.review and (error := request.review(result)):
             raise error
         return result

@@ -1,6 +1,5 @@
 """Sends writes: alone, as a transaction or as a batch."""
 
-import os
 import re
 from collections.abc import Sequence
 from typing import Any
@@ -71,17 +70,12 @@ def _checked(idempotency_key: str | None) -> str | None:
     return idempotency_key
 
 
-def _random_key() -> str:
-    return os.urandom(16).hex()
-
-
 def _turn(writes: Sequence[Write[Any]]) -> Turn:
     return Turn([(write._place.prefix, write._key) for write in writes], all(write._commutes for write in writes))
 
 
 def _send(session: Session, writes: Sequence[Write[Any]], request: Request, key: str | None) -> Steps[Json]:
-    request.outcome = Outcome(key or _random_key())
-    request.headers += f"Idempotency-Key: {request.outcome.idempotency_key}\r\n"
+    request.outcome = Outcome(key, is_keyed=True)
     try:
         return (yield from session.in_order(_turn(writes), session.send(request)))
     except ConditionFailed as error:
@@ -127,33 +121,35 @@ def _send_chunks(session: Session, writes: Sequence[Write[Any]]) -> Steps[None]:
         raise BatchError(f"{len(failed)} of {len(writes)} writes have failed, the first with: {failed[0]}", errors)
 
 
-_Entry = tuple[Write[Any], str, str]
-"""A write, its idempotency key and its JSON."""
+_Entry = tuple[Write[Any], str]
+"""A write and its JSON."""
 
 
 def _chunks(writes: Sequence[Write[Any]]) -> list[list[_Entry]]:
-    """A request names each key only once, so that a retry cannot reorder the writes to a key."""
+    """A request names each key only once, so that a retry cannot reorder the writes to a key.
+
+    Its writes can then share an idempotency key, which the server tracks per object.
+    """
     chunks: list[dict[str, _Entry]] = []
     bucket = None
     total = 0
     for write in writes:
-        key = write._idempotency_key or _random_key()
-        json = write._entry(idempotency_key=key)
+        json = write._entry(idempotency_key=write._idempotency_key) if write._idempotency_key else write._entry()
         size = len(json) if json.isascii() else len(json.encode())
         is_full = bucket != write._place.prefix or len(chunks[-1]) == BATCH_ITEMS_MAX or total + size > _BATCH_BYTES_MAX
         if is_full or write._key in chunks[-1]:
             chunks.append({})
             bucket = write._place.prefix
             total = 0
-        chunks[-1][write._key] = write, key, json
+        chunks[-1][write._key] = write, json
         total += size
     return [list(chunk.values()) for chunk in chunks]
 
 
 def _send_chunk(session: Session, entries: list[_Entry], errors: list[OmbakError | None]) -> Steps[bool]:
     """Appends the result of each write to `errors`. Returns whether later writes may follow."""
-    writes, keys, texts = zip(*entries, strict=True)
-    outcome = Outcome()
+    writes, texts = zip(*entries, strict=True)
+    outcome = Outcome(is_keyed=True)
     results: dict[int, OmbakError | None] = {}
 
     def review(body: Json) -> OmbakError | None:
@@ -163,7 +159,7 @@ def _send_chunk(session: Session, entries: list[_Entry], errors: list[OmbakError
         for index, result in enumerate(body["results"]):
             error = writes[index]._explain(problem(result["error"])) if "error" in result else None
             if error:
-                outcome.note(error)
+                outcome.note(error, writes[index]._idempotency_key)
             if isinstance(error, Unavailable):
                 transient = error
             elif index not in results or results[index]:
@@ -177,7 +173,7 @@ def _send_chunk(session: Session, entries: list[_Entry], errors: list[OmbakError
         yield from session.send(Request("POST", target, "results", body, outcome=outcome, review=review))
     except OmbakError as error:
         failure = error.__cause__ if isinstance(error.__cause__, OmbakError) else error
-    for index, key in enumerate(keys):
+    for index, write in enumerate(writes):
         result = results.get(index, failure)
-        errors.append(result and outcome.conclude(result, key))
+        errors.append(result and outcome.conclude(result, write._idempotency_key))
     return failure is None
