@@ -12,7 +12,7 @@ type Term = string | number | bigint;
 
 function onlyIncrements(change: unknown): boolean {
   if (change instanceof Operation) return "increment" in change.operands;
-  return wire.isPlainObject(change) && Object.values(change).every(onlyIncrements);
+  return wire.isPlainObject(change) && Object.keys(change).every((name) => onlyIncrements(change[name]));
 }
 
 abstract class DataTypes<T, C> extends Bucket<Item<T>> {
@@ -47,16 +47,17 @@ export class Maps<T = Fields> extends DataTypes<T, Changes<T>> {
 
   /** @internal */
   protected encode(changes: Changes<T>): string {
-    if (sources.has(changes) || origins.has(changes)) {
+    if (sources.get(changes) || origins.get(changes)) {
       throw new TypeError("update() takes only the changed values: to store a map that you have read, use put()");
     }
     return `"update":${encode(changes)}`;
   }
 
   preparePut(key: string, value: Contents<T>, { overwrite, ...options }: MapPutOptions = {}): Write {
-    if (origins.has(value)) throw new TypeError("put() takes the item's value, not the item");
+    if (origins.get(value)) throw new TypeError("put() takes the item's value, not the item");
     const read = overwrite ? undefined : sources.get(value);
-    const { context = read && origins.get(read) === this.place.keyPath(key) ? read : undefined } = options;
+    const isOwn = read?.key === key && origins.get(read)?.prefix === this.place.prefix;
+    const { context = isOwn ? read : undefined } = options;
     const onlyCreates = context === undefined && !overwrite && ![options.require ?? []].flat().some((it) => it.tag);
     const advice = "a put without a context only creates: pass the item that you read as context, or overwrite: true";
     const parts = { place: this.place, method: "PUT", key, change: `"value":${encode(value)}` };
@@ -127,7 +128,7 @@ export class Objects<T = unknown> extends Bucket<PlainObject<T>> {
   preparePut(key: string, value: T, options: PutOptions = {}): Write {
     const isBytes = value instanceof Uint8Array;
     const defaultType = isBytes ? "application/octet-stream" : "application/json";
-    if (origins.has(value as object)) throw new TypeError("put() takes the item's value, not the item");
+    if (origins.get(value)) throw new TypeError("put() takes the item's value, not the item");
     const seen = (options.context as PlainObject | undefined)?.siblings?.find((sibling) => !sibling.deleted);
     const { contentType = defaultType, meta = seen?.meta ?? {}, indexes = seen?.indexes ?? {}, ...rest } = options;
     const isText = typeof value === "string" && !isJson(contentType);

@@ -46,9 +46,11 @@ export interface ChangesOptions {
   signal?: AbortSignal;
 }
 
+const isWhole = (listed: Body) => !listed.too_large && !listed.error;
+
 /** Reads an object, unless `listed` already contains it. */
 export async function readItem(session: Session, place: Place, key: string, listed?: Body): Promise<Item | null> {
-  if (listed && !listed.too_large && !listed.error) return decodeItem(place, key, listed);
+  if (listed && isWhole(listed)) return decodeItem(place, key, listed);
   try {
     return decodeItem(place, key, await session.read(place.keyPath(key) + READ, "type"));
   } catch (error) {
@@ -71,9 +73,18 @@ export abstract class Bucket<T extends Item> {
   }
 
   async #read(key: string, listed?: Body): Promise<T | null> {
-    const item = await readItem(this.#session, this.place, key, listed);
+    return this.#checked(await readItem(this.#session, this.place, key, listed));
+  }
+
+  /** The same without a promise, which is faster for many objects. Returns undefined if it takes a request. */
+  #decode(key: string, listed: Body): T | null | undefined {
+    return isWhole(listed) ? this.#checked(decodeItem(this.place, key, listed)) : undefined;
+  }
+
+  #checked(item: Item | null): T | null {
     if (item === null || this.types.includes(item.raw.type)) return item as T | null;
-    throw new NotApplied(`${JSON.stringify(key)} has the type ${item.raw.type}, not ${this.types[0]}`, "wrong_type");
+    const message = `${JSON.stringify(item.key)} has the type ${item.raw.type}, not ${this.types[0]}`;
+    throw new NotApplied(message, "wrong_type");
   }
 
   /** @internal */
@@ -113,10 +124,10 @@ export abstract class Bucket<T extends Item> {
       }
       for (const [at, key] of chunk.entries()) {
         const listed = objects[at];
-        if (atomic && (listed.too_large || listed.error)) {
+        if (atomic && !isWhole(listed)) {
           throw problem(listed.error ?? { code: "too_large", detail: `${JSON.stringify(key)} is too large` });
         }
-        items.push(await this.#read(key, listed));
+        items.push(this.#decode(key, listed) ?? (await this.#read(key, listed)));
       }
     }
     return items;
@@ -135,7 +146,8 @@ export abstract class Bucket<T extends Item> {
   protected async *list(path: string, parameters: Body): AsyncGenerator<T, void> {
     for await (const { objects } of this.#pages(path, { ...WITH_ITEMS, ...parameters })) {
       for (const listed of objects) {
-        const item = await this.#read(wire.toName(listed.key), listed);
+        const key = wire.toName(listed.key);
+        const item = this.#decode(key, listed) ?? (await this.#read(key, listed));
         if (item) yield item;
       }
     }
@@ -246,10 +258,10 @@ export abstract class Bucket<T extends Item> {
       for (const listed of page.objects) {
         const key = wire.toName(listed.key);
         // A separate read could return a value that no longer matches.
-        if (listed.too_large || listed.error) {
+        if (!isWhole(listed)) {
           throw problem(listed.error ?? { code: "too_large", detail: `${JSON.stringify(key)} is too large` });
         }
-        items.push((await this.#read(key, listed)) as T);
+        items.push(this.#decode(key, listed) as T);
       }
       count ??= page.count ?? null;
       after = page.next;

@@ -29,10 +29,32 @@ export interface PlainObject<T = unknown> extends Item<T> {
   readonly siblings: Sibling<T>[];
 }
 
+/** Makes a subclass add its fields to an existing object. */
+class Existing {
+  constructor(object: object) {
+    return object;
+  }
+}
+
+/** Works like a WeakMap, but keeps the values in a private field, which costs the garbage collector much less. */
+function annotations<V>() {
+  return class Annotated extends Existing {
+    #value?: V;
+
+    static set(object: object, value: V): void {
+      new Annotated(object).#value = value;
+    }
+
+    static get(object: unknown): V | undefined {
+      return typeof object === "object" && object !== null && #value in object ? object.#value : undefined;
+    }
+  } as { set(object: object, value: V): void; get(object: unknown): V | undefined };
+}
+
 /** The item that each map value was read with. */
-export const sources = new WeakMap<object, Item>();
-/** The path of each item's object. */
-export const origins = new WeakMap<object, string>();
+export const sources = annotations<Item>();
+/** The bucket of each item. */
+export const origins = annotations<wire.Place>();
 
 export const isJson = (contentType: string) => /^\s*(application\/|[^;]*\+)json\s*(;|$)/i.test(contentType);
 
@@ -57,19 +79,21 @@ function decodeSibling(raw: Body): Sibling {
 export function decodeItem(place: wire.Place, key: string, raw: Body): Item | null {
   if (raw.type === null) return null;
   const item = decodeByType(key, raw);
-  origins.set(item, place.keyPath(key));
+  origins.set(item, place);
   return item;
 }
 
 function decodeByType(key: string, raw: Body): Item {
-  const common = { key, context: raw.context, expiresAt: raw.expires_at ? new Date(raw.expires_at) : null, raw };
-  if (raw.type === "map") {
-    const item = { ...common, value: decode(raw.value) as object };
+  const { type, context, value } = raw;
+  const expiresAt = raw.expires_at ? new Date(raw.expires_at) : null;
+  if (type === "map") {
+    const item = { key, context, expiresAt, raw, value: decode(value) as object };
     sources.set(item.value, item);
     return item;
   }
-  if (raw.type !== "object") {
-    return { ...common, value: Array.isArray(raw.value) ? setOf(raw.value.map(wire.toName)) : wire.integer(raw.value) };
+  const common = { key, context, expiresAt, raw };
+  if (type !== "object") {
+    return { ...common, value: Array.isArray(value) ? setOf(value.map(wire.toName)) : wire.integer(value) };
   }
   const siblings: Sibling[] = raw.siblings.map(decodeSibling);
   const object: PlainObject = {

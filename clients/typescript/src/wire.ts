@@ -7,7 +7,9 @@ export type WireBytes = string | { base64: string };
 const BASE64 = "base64:";
 /** Clients and proxies would change these in a path, even if they are percent-encoded. */
 const SPECIAL_SEGMENT = /^(\.{0,2}$|base64:)|[/\\\0]/;
-const SURROGATE = /\p{Surrogate}/u;
+const PLAIN_SEGMENT = /^[\w-][\w.-]*$/;
+/** Finds every number that `JSON.parse` may round, and seldom a part of a string. */
+const LONG_NUMBER = /(?:^|[:,[])\s*-?(?:[\d.]{16}|[\d.]+[eE][-+]?\d{3})/;
 const BASE64_PIECE_BYTES = 3 << 12;
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
@@ -67,7 +69,7 @@ export function integer(value: string | number | bigint): number | bigint {
  */
 export function parse(text: string, isPlain = false): unknown {
   const plain: unknown = JSON.parse(text);
-  if (!/[\d.]{16}|\d[eE][-+]?\d{3}/.test(text)) return plain;
+  if (!LONG_NUMBER.test(text)) return plain;
   const tokens = /"|-?\d[-+.\deE]*/g;
   const exact: unknown[] = [];
   const tag = randomId();
@@ -112,7 +114,7 @@ export function isPlainObject(value: unknown): value is Record<string, unknown> 
 }
 
 export function textBytes(text: string): Uint8Array {
-  if (SURROGATE.test(text)) throw new TypeError(`${JSON.stringify(text)} is not valid Unicode`);
+  if (!text.isWellFormed()) throw new TypeError(`${JSON.stringify(text)} is not valid Unicode`);
   return encoder.encode(text);
 }
 
@@ -163,15 +165,18 @@ export function toName(wire: WireBytes): string {
 }
 
 export function fromName(name: string): WireBytes {
-  return typeof name === "string" && !SURROGATE.test(name) ? name : fromBytes(nameBytes(name));
+  return typeof name === "string" && name.isWellFormed() ? name : fromBytes(nameBytes(name));
 }
 
+export const nameJson = (name: string): string => JSON.stringify(fromName(name));
+
 function escape(name: string): string {
-  if (typeof name === "string" && !SURROGATE.test(name)) return encodeURIComponent(name);
+  if (typeof name === "string" && name.isWellFormed()) return encodeURIComponent(name);
   return Array.from(nameBytes(name), (byte) => `%${hex(byte)}`).join("");
 }
 
 function segment(name: string): string {
+  if (typeof name === "string" && PLAIN_SEGMENT.test(name)) return name;
   if (!SPECIAL_SEGMENT.test(name)) return escape(name);
   return escape(BASE64 + base64(nameBytes(name)).replaceAll("/", "_").replaceAll("+", "-"));
 }

@@ -71,8 +71,11 @@ export class Write {
     checkOptions(unknown);
     const { place, method, key, change } = parts;
     const path = place.keyPath(key);
-    if (context && typeof context !== "string" && (context.key !== key || (origins.get(context) ?? path) !== path)) {
-      throw new TypeError(`the context belongs to ${origins.get(context) ?? "another object"}, not to ${path}`);
+    if (context && typeof context !== "string") {
+      const origin = origins.get(context)?.keyPath(context.key);
+      if (context.key !== key || (origin ?? path) !== path) {
+        throw new TypeError(`the context belongs to ${origin ?? "another object"}, not to ${path}`);
+      }
     }
     const conditions = ([] as Condition[]).concat(require ?? [], context === null && method === "PUT" ? missing() : []);
     if (method === null && conditions.length === 0) throw new TypeError("a check needs a condition");
@@ -93,12 +96,14 @@ export class Write {
     this.idempotencyKey = checked(idempotencyKey);
   }
 
-  /** @internal */
-  entry(more: Body): string {
-    const own: Body = { key: wire.fromName(this.parts.key), ...more };
-    if (this.tag) own[this.tag[0]] = this.tag[1];
-    if (this.parts.method === "DELETE") own.delete = true;
-    return `${[JSON.stringify(own).slice(0, -1), ...this.members].join(",")}}`;
+  /** @internal Its JSON in a batch. Each member in `more` starts with a comma. */
+  entry(idempotencyKey = this.idempotencyKey, more = ""): string {
+    let json = `{"key":${wire.nameJson(this.parts.key)}${more}`;
+    if (idempotencyKey) json += `,"idempotency_key":${JSON.stringify(idempotencyKey)}`;
+    if (this.tag) json += `,"${this.tag[0]}":${JSON.stringify(this.tag[1])}`;
+    if (this.parts.method === "DELETE") json += ',"delete":true';
+    for (const member of this.members) json += `,${member}`;
+    return `${json}}`;
   }
 
   /** @internal */
@@ -149,7 +154,7 @@ export async function sendTransaction(
   }
   const entries = writes.map((write) => {
     const { bucketType, bucket } = write.parts.place;
-    return write.entry({ bucket_type: wire.fromName(bucketType), bucket: wire.fromName(bucket) });
+    return write.entry(undefined, `,"bucket_type":${wire.nameJson(bucketType)},"bucket":${wire.nameJson(bucket)}`);
   });
   const target = `${writes[0].parts.place.prefix}/write${BATCH_QUERY}`;
   const body = `{"atomic":true,"writes":[${entries.join(",")}]}`;
@@ -187,7 +192,7 @@ function chunks(writes: Write[]): Entry[][] {
   let total = 0;
   for (const write of writes) {
     const { place, key } = write.parts;
-    const json = write.entry({ idempotency_key: write.idempotencyKey });
+    const json = write.entry();
     // UTF-8 has at most three bytes for each code unit.
     const size = 3 * json.length;
     const last = all[all.length - 1];
