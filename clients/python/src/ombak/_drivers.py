@@ -10,7 +10,7 @@ import ssl
 import threading
 import time
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
-from contextlib import closing, suppress
+from contextlib import closing
 from dataclasses import dataclass
 from functools import cached_property, wraps
 from types import MethodType
@@ -88,11 +88,12 @@ class _Driver[C: (Connection, AsyncConnection)]:
         return context
 
     def _take(self, owner: object, address: Address) -> C | None:
-        with suppress(KeyError, IndexError):
+        try:
             while not (connection := self._idle[owner, address].pop()).is_open():
                 connection.close()
-            return connection
-        return None
+        except KeyError, IndexError:
+            return None
+        return connection
 
     def _keep(self, owner: object, address: Address, connection: C, response: Response) -> None:
         idle = self._idle.setdefault((owner, address), [])

@@ -4,22 +4,23 @@ import asyncio
 import encodings.idna  # noqa: F401  # A lazy import could be interrupted by a fork, and then block the child.
 import socket
 import ssl
-from dataclasses import dataclass
 from time import monotonic
+from typing import NamedTuple
 
 import httptools
 
 _READ_BYTES = 1 << 16
 # A connection that was idle for longer is checked before it is used again.
 _FRESH_SECONDS = 0.1
+# Setting a socket's timeout is a system call, so a smaller difference is ignored.
+_TIMEOUT_ERROR_SECONDS = 0.02
 
 
 class NotSent(OSError):
     """No byte of the request has left this process."""
 
 
-@dataclass(frozen=True)
-class Address:
+class Address(NamedTuple):
     host: str
     port: int
     is_secure: bool
@@ -114,7 +115,8 @@ class Connection:
     def _limit(self, deadline: float) -> None:
         if (seconds := deadline - monotonic()) <= 0:
             raise TimeoutError("the server did not respond in time")
-        self._socket.settimeout(seconds)
+        if not (current := self._socket.gettimeout()) or abs(current - seconds) > _TIMEOUT_ERROR_SECONDS:
+            self._socket.settimeout(seconds)
 
     def is_open(self) -> bool:
         if monotonic() - self._used < _FRESH_SECONDS:

@@ -75,6 +75,8 @@ def now() -> Any:
 
 
 def encode_name(name: str) -> str:
+    if type(name) is str and name.isascii() and "$" not in name:
+        return wire.dump_text(name)
     text = wire.from_name(name)
     return wire.dump(f"$base64:{text['base64']}" if isinstance(text, dict) else "$" + text if text[:1] == "$" else text)
 
@@ -83,16 +85,16 @@ def encode(value: Any, is_plain: bool = False) -> str:
     """With `is_plain`, the result is ordinary JSON without the types of a document."""
     if isinstance(value, str):
         text = value if value.isascii() or is_plain else wire.from_name(value)
-        return wire.dump(text) if isinstance(text, str) else encode(wire.name_bytes(value))
-    if isinstance(value, Mapping):
-        name = (lambda key: wire.dump(wire.text_of(key))) if is_plain else encode_name
-        return "{" + ",".join([f"{name(key)}:{encode(member, is_plain)}" for key, member in value.items()]) + "}"
-    if value is None or isinstance(value, int | float | Decimal):
+        return wire.dump_text(text) if isinstance(text, str) else encode(wire.name_bytes(value))
+    if value is None or isinstance(value, (int, float, Decimal)):
         return wire.dump_number(value)
-    if isinstance(value, list | tuple):
+    if isinstance(value, (list, tuple)):
         return "[" + ",".join([encode(item, is_plain) for item in value]) + "]"
     if isinstance(value, Operation) and not is_plain:
         return "{" + ",".join([f'"${name}":{encode(operand)}' for name, operand in value._operands.items()]) + "}"
+    if isinstance(value, (dict, Mapping)):
+        name = (lambda key: wire.dump(wire.text_of(key))) if is_plain else encode_name
+        return "{" + ",".join([f"{name(key)}:{encode(member, is_plain)}" for key, member in value.items()]) + "}"
     for kind, tag in [] if is_plain else [(AbstractSet, "set"), (datetime, "time"), (bytes, "bytes")]:
         if isinstance(value, kind):
             return f'{{"${tag}":{encode(to_json(value))}}}'
@@ -104,14 +106,25 @@ def decode(value: Any) -> Any:
         return [decode(item) for item in value] if type(value) is list else value
     if len(value) == 1 and (tag := next(iter(value))) in _TAGS:
         return _TAGS[tag](value[tag])
-    return {name if name[:1] != "$" else _decode_name(name): decode(member) for name, member in value.items()}
+    return {
+        _decode_name(name) if name.startswith("$") else name: decode(member) if type(member) in _NESTED else member
+        for name, member in value.items()
+    }
 
 
 def _decode_name(name: str) -> str:
     return name[1:] if name[1] == "$" else wire.to_name({"base64": name.partition(":")[2]})
 
 
+def _decode_set(members: list[Any]) -> set[str]:
+    try:
+        return set(members)
+    except TypeError:
+        return {it if type(it) is str else wire.to_name({"base64": it["$bytes"]}) for it in members}
+
+
+_NESTED = {dict, list}
 _TAGS: dict[str, Any] = {
-    "$set": lambda members: {it if type(it) is str else wire.to_name({"base64": it["$bytes"]}) for it in members},
-    "$time": wire.to_time, "$bytes": b64decode, "$siblings": lambda values: Siblings(decode(values)),
+    "$set": _decode_set, "$time": wire.to_time, "$bytes": b64decode,
+    "$siblings": lambda values: Siblings(decode(values)),
 }

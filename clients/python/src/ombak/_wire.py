@@ -18,6 +18,7 @@ _PLAIN_SEGMENT = re.compile(r"[\w-][\w.-]*", re.ASCII)
 # Clients and proxies would change these in a path, even if they are percent-encoded.
 _SPECIAL_SEGMENT = re.compile(r"\A(\.{0,2}\Z|base64:)|[/\\\0]")
 dump = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode
+dump_text = json.encoder.encode_basestring
 
 
 class ExactFloat(float):
@@ -43,6 +44,8 @@ def to_time(text: str) -> datetime:
 def dump_number(number: float | Decimal | None) -> str:
     if type(number) is int or isinstance(number, Decimal) and number.is_finite():
         return str(number)
+    if number is None or type(number) is bool:
+        return "null" if number is None else "true" if number else "false"
     return getattr(number, "text", None) or dump(float(number) if isinstance(number, Decimal) else number)
 
 
@@ -102,10 +105,14 @@ def from_name(name: str) -> str | Json:
     return name if type(name) is str and name.isascii() else from_bytes(name_bytes(name))
 
 
+def dump_name(name: str) -> str:
+    return dump_text(name) if type(name) is str and name.isascii() else dump(from_name(name))
+
+
 def _segment(name: str) -> str:
+    if type(name) is str and _PLAIN_SEGMENT.fullmatch(name):
+        return name
     data = name_bytes(name)
-    if _PLAIN_SEGMENT.fullmatch(name):
-        return data.decode()
     return quote(b"base64:" + urlsafe_b64encode(data) if _SPECIAL_SEGMENT.search(name) else data, safe="")
 
 
@@ -121,6 +128,11 @@ class Place:
     @cached_property
     def prefix(self) -> str:
         return path("types", self.bucket_type, "buckets", self.bucket)
+
+    @cached_property
+    def members(self) -> str:
+        """Names the bucket in a write of a transaction."""
+        return f',"bucket_type":{dump_name(self.bucket_type)},"bucket":{dump_name(self.bucket)}'
 
     def path(self, *names: str) -> str:
         return self.prefix + path(*names)

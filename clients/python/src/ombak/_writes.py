@@ -35,10 +35,12 @@ class Write[T]:
         self._key = key
         self._idempotency_key = _checked(idempotency_key)
         self._members = [change] if change else []
-        if isinstance(context, Item) and (context._place, context.key) != (place, key):
-            raise ValueError(f"the context belongs to {context.key!r} in {context._place.bucket!r}")
-        if isinstance(context, Item | str):
-            self._members.append('"context":' + wire.dump(context.context if isinstance(context, Item) else context))
+        if isinstance(context, Item):
+            if (context._place, context.key) != (place, key):
+                raise ValueError(f"the context belongs to {context.key!r} in {context._place.bucket!r}")
+            context = context.context
+        if isinstance(context, str):
+            self._members.append('"context":' + wire.dump_text(context))
         conditions = [require] if isinstance(require, Condition) else list(require or ())
         if context is None and method == "PUT":
             conditions.append(missing())
@@ -53,10 +55,16 @@ class Write[T]:
         self._advice = ""
         """Explains a failed condition that the library has added."""
 
-    def _entry(self, **more: Any) -> str:
-        deletion = {"delete": True} if self._method == "DELETE" else {}
-        own = wire.dump({"key": wire.from_name(self._key), **dict(self._tags), **deletion, **more})
-        return ",".join([own[:-1], *self._members]) + "}"
+    def _entry(self, idempotency_key: str | None, more: str = "") -> str:
+        """Its JSON in a batch. Each member in `more` starts with a comma."""
+        json = f'{{"key":{wire.dump_name(self._key)}{more}'
+        if idempotency_key:
+            json += f',"idempotency_key":{wire.dump_text(idempotency_key)}'
+        for name, tag in self._tags:
+            json += f',"{name}":{wire.dump_text(tag)}'
+        if self._method == "DELETE":
+            json += ',"delete":true'
+        return ",".join([json, *self._members]) + "}"
 
     def _explain(self, error: OmbakError) -> OmbakError:
         if self._advice and isinstance(error, ConditionFailed):
@@ -96,10 +104,7 @@ def send_transaction(session: Session, writes: Sequence[Write[Any]], idempotency
         return
     if any(write._idempotency_key for write in writes):
         raise ValueError("pass the idempotency key to the transaction, not to its writes")
-    entries = [
-        write._entry(bucket_type=wire.from_name(write._place.bucket_type), bucket=wire.from_name(write._place.bucket))
-        for write in writes
-    ]
+    entries = [write._entry(None, write._place.members) for write in writes]
     body = f'{{"atomic":true,"writes":[{",".join(entries)}]}}'
     request = Request("POST", f"{writes[0]._place.prefix}/write{_BATCH_QUERY}", "results", body)
     yield from _send(session, writes, request, _checked(idempotency_key))
@@ -134,7 +139,7 @@ def _chunks(writes: Sequence[Write[Any]]) -> list[list[_Entry]]:
     bucket = None
     total = 0
     for write in writes:
-        json = write._entry(idempotency_key=write._idempotency_key) if write._idempotency_key else write._entry()
+        json = write._entry(write._idempotency_key)
         size = len(json) if json.isascii() else len(json.encode())
         is_full = bucket != write._place.prefix or len(chunks[-1]) == BATCH_ITEMS_MAX or total + size > _BATCH_BYTES_MAX
         if is_full or write._key in chunks[-1]:
