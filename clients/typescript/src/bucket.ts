@@ -8,12 +8,14 @@ import { Outcome, type Session, problem } from "./session.js";
 import { holdConnection, sleep } from "./transport.js";
 import { encode } from "./values.js";
 import * as wire from "./wire.js";
-import type { Body, Place } from "./wire.js";
+import { type Body, type Place, isWhole } from "./wire.js";
 import { BATCH_ITEMS_MAX, Write, type WriteOptions, checkOptions, sendWrite } from "./writes.js";
 
 const PAGE = { limit: BATCH_ITEMS_MAX };
 const WITH_ITEMS = { ...PAGE, values: true, etags: true, document: true };
 const READ = "?etags=true&document=true";
+/** A larger object is read separately, so that it delays no other call. */
+const SHARED_READ = `/get${READ}&value_bytes_max=65536`;
 const LONG_POLL_MS = 10_000;
 /** The pause between the requests of a watch or feed that may not hold a connection. */
 const POLL_PAUSE_MS = 1000;
@@ -46,13 +48,13 @@ export interface ChangesOptions {
   signal?: AbortSignal;
 }
 
-const isWhole = (listed: Body) => !listed.too_large && !listed.error;
-
 /** Reads an object, unless `listed` already contains it. */
 export async function readItem(session: Session, place: Place, key: string, listed?: Body): Promise<Item | null> {
   if (listed && isWhole(listed)) return decodeItem(place, key, listed);
   try {
-    return decodeItem(place, key, await session.read(place.keyPath(key) + READ, "type"));
+    const shared = listed ? undefined : { target: place.prefix + SHARED_READ, entry: () => wire.nameJson(key) };
+    const raw = await session.send({ method: "GET", target: place.keyPath(key) + READ, expects: "type", shared });
+    return decodeItem(place, key, raw);
   } catch (error) {
     if (error instanceof NotApplied && error.code === "not_found") return null;
     throw error;

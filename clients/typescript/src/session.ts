@@ -1,6 +1,7 @@
 // Sends requests: chooses the server, retries, and decides whether a failed write may have been applied.
 
 import { Deadline, ServerClock } from "./clocks.js";
+import { Group } from "./combiner.js";
 import { ConditionFailed, NotApplied, OmbakError, OutcomeUnknown, Unavailable } from "./errors.js";
 import { Order, type Turn } from "./order.js";
 import { type HttpResponse, NotSent, type Transport, sleep, withFetch } from "./transport.js";
@@ -34,6 +35,8 @@ export interface Request {
   signal?: AbortSignal;
   /** Returns an error if a successful response is a reason to retry. */
   review?: (body: Body) => OmbakError | undefined;
+  /** The batch route on which concurrent calls can share their first attempts, and this call's JSON for it. */
+  shared?: { target: string; entry: (idempotencyKey?: string) => string };
 }
 
 const SERVER_URL = /^https?:\/\/([\w.-]+|\[[\w:.]+\])(:\d{1,5})?(\/[^?#\s]*)?$/;
@@ -41,6 +44,8 @@ const PAUSE_MIN_MS = 50;
 const PAUSE_MAX_MS = 1000;
 /** With several servers, a former primary may still serve old data, so the choice is checked this often. */
 const RECHECK_MS = 1000;
+/** A slow object delays the other reads of a shared request only for this long. */
+const SHARED_READ_MS = 1000;
 const URL_BYTES_MAX = 65_534;
 
 export function problem({ code, detail, entry, outcome, status }: Body): OmbakError {
@@ -106,6 +111,7 @@ export class Session {
   readonly #options: ClientOptions;
   readonly #transport: Transport;
   readonly #order = new Order();
+  readonly #groups = new Map<string, Group>();
   readonly #clocks: Map<string, ServerClock>;
   #url: string;
   #trustedUntil = 0;
@@ -167,7 +173,10 @@ export class Session {
     for (let pauseMs = PAUSE_MIN_MS; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MAX_MS)) {
       const began = performance.now();
       try {
-        return await this.#attempt(request, limitMs, deadline);
+        if (this.#urls.length > 1 && began >= this.#trustedUntil) await this.#chooseServer(limitMs / 2, deadline);
+        const isFirst = pauseMs === PAUSE_MIN_MS;
+        if (isFirst && request.shared) return await this.#share(this.#url, request, limitMs, deadline);
+        return await this.#attempt(this.#url, request, limitMs, deadline);
       } catch (error) {
         if (!(error instanceof OmbakError)) throw error;
         outcome?.note(error);
@@ -186,12 +195,45 @@ export class Session {
     await sleep((pauseMs * (1 + Math.random())) / 2, signal);
   }
 
-  async #attempt(request: Request, limitMs: number, deadline: Deadline): Promise<Body> {
-    if (this.#urls.length > 1 && performance.now() >= this.#trustedUntil) {
-      await this.#chooseServer(limitMs / 2, deadline);
+  /** Makes an attempt together with concurrent calls. It continues alone if their request has no result for it. */
+  async #share(url: string, request: Request, limitMs: number, deadline: Deadline): Promise<Body> {
+    const { outcome } = request;
+    const { target, entry } = request.shared!;
+    const id = url + target;
+    let group = this.#groups.get(id);
+    if (!group) this.#groups.set(id, (group = new Group()));
+    group.calls++;
+    try {
+      if (!group.combines()) return await this.#attempt(url, request, limitMs, deadline);
+      const send = async (entries: string[]) => {
+        const [list, expects] = outcome ? ["writes", "results"] : ["keys", "objects"];
+        const all = { method: "POST", target, expects, body: `{"${list}":[${entries.join(",")}]}` };
+        const body = await this.#attempt(url, all, outcome ? limitMs : Math.min(limitMs, SHARED_READ_MS), deadline);
+        if (body[expects].length !== entries.length) throw noResponse(`${url}: the response lacks some results`);
+        return body[expects];
+      };
+      let result;
+      try {
+        result = await group.join(entry(outcome?.key(this.#clocks.get(url)!)), send);
+      } catch (error) {
+        group.suspend();
+        if (!(error instanceof OmbakError) || (outcome && error instanceof Unavailable)) throw error;
+        outcome?.note(error);
+      }
+      if (result?.error && outcome) throw problem(result.error);
+      if (result && wire.isWhole(result)) {
+        delete result.key;
+        return result;
+      }
+      if (result) group.suspend();
+      return await this.#attempt(url, request, limitMs, deadline);
+    } finally {
+      if (--group.calls === 0) this.#groups.delete(id);
     }
+  }
+
+  async #attempt(url: string, request: Request, limitMs: number, deadline: Deadline): Promise<Body> {
     const { method, body, outcome, streams, signal, waitMs = 0 } = request;
-    const url = this.#url;
     const clock = this.#clocks.get(url)!;
     const headers = { ...this.#headers, ...request.headers };
     if (outcome?.isKeyed) headers["Idempotency-Key"] = outcome.key(clock);

@@ -108,6 +108,9 @@ export function parseOr<T>(text: string, fallback: T, isPlain = false): unknown 
   }
 }
 
+/** Whether an item of a page or batch has its object. */
+export const isWhole = (listed: Body): boolean => !listed.too_large && !listed.error;
+
 export function isPlainObject(value: unknown): value is Record<string, unknown> {
   const prototype: unknown = typeof value === "object" && value !== null && Object.getPrototypeOf(value);
   return prototype === null || (prototype !== false && Object.getPrototypeOf(prototype) === null);

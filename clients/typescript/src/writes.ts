@@ -10,6 +10,7 @@ import type { Body, Place } from "./wire.js";
 
 export const BATCH_ITEMS_MAX = 1000;
 const BATCH_BYTES_MAX = 8 << 20;
+const SHARED_BODY_LENGTH_MAX = 4096;
 const QUERY = "?final=true&document=true";
 const OF_METHOD: Record<string, string> = { POST: "&ignore_absent=true", PUT: "&keep_concurrent=true", DELETE: "" };
 const BATCH_QUERY = QUERY + Object.values(OF_METHOD).join("");
@@ -63,6 +64,8 @@ export class Write {
   /** @internal */
   readonly commutes: boolean;
   /** @internal */
+  readonly isConditional: boolean;
+  /** @internal */
   readonly idempotencyKey?: string;
 
   /** @internal */
@@ -92,7 +95,8 @@ export class Write {
     this.parts = parts;
     this.path = path;
     this.tag = tags[0];
-    this.commutes = Boolean(parts.commutes) && conditions.length === 0;
+    this.isConditional = conditions.length > 0;
+    this.commutes = Boolean(parts.commutes) && !this.isConditional;
     this.idempotencyKey = checked(idempotencyKey);
   }
 
@@ -133,13 +137,18 @@ async function send(session: Session, writes: Write[], request: Request, key?: s
 export function sendWrite(session: Session, write: Write, returns = false): Promise<Body> {
   const { path, members, tag, idempotencyKey } = write;
   const method = String(write.parts.method);
-  const request = {
+  const query = QUERY + OF_METHOD[method];
+  const body = `{${members.join(",")}}`;
+  // A condition may wait for a lock, which would delay the other calls.
+  const isShared = !returns && !write.isConditional && body.length <= SHARED_BODY_LENGTH_MAX;
+  const request: Request = {
     method,
-    target: path + QUERY + OF_METHOD[method] + (returns ? "&return_body=true&etags=true" : ""),
+    target: path + query + (returns ? "&return_body=true&etags=true" : ""),
     expects: returns ? "type" : undefined,
-    body: `{${members.join(",")}}`,
+    body,
     headers: tag && { [tag[0].replaceAll("_", "-")]: tag[1] },
   };
+  if (isShared) request.shared = { target: `${write.parts.place.prefix}/write${query}`, entry: (it) => write.entry(it) };
   return send(session, [write], request, idempotencyKey);
 }
 

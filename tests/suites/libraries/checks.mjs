@@ -264,6 +264,51 @@ const checks = {
     equal((await maps.get("k")).value, { n: 1, title: "Hello", all: titles });
   },
 
+  async concurrentCallsShareRequests(_, { url }) {
+    const targets = [];
+    const maps = new Ombak(url, { fetch: (target, init) => (targets.push(target), fetch(target, init)) }).maps("shared");
+    await maps.put("text", { n: "a" });
+    await maps.put("large", { text: "x".repeat(100_000) });
+    const keys = [...Array.from({ length: 50 }, (_, n) => String(n)), "\udcff", "text"];
+    const update = (key) => maps.update(key, { n: increment(key.length) }).then(() => null, (it) => [it.name, it.code, it.message]);
+    const get = (key) => maps.get(key).then((item) => item && { ...item });
+    const errors = await Promise.all(keys.map(update));
+    const items = await Promise.all([...keys, "missing", "large"].map(get));
+    equal(targets.flatMap((target) => target.match(/shared\/(write|get)/)?.[1] ?? []), ["write", "write", "get", "get"]);
+    equal(errors, [...Array(51).fill(null), await update("text")]);
+    equal(items.slice(0, 51).map((item) => item.value.n), keys.slice(0, 51).map((key) => key.length));
+    for (const [at, key] of [...keys, "missing", "large"].entries()) equal(items[at], await get(key), key);
+  },
+
+  async writesOfALostSharedRequestAreAppliedOnce(db, { url }) {
+    let retries = 0;
+    const lose = (target, init) => fetch(target, init).then((it) => (target.includes("/keys/") ? it : Promise.reject(new Error("lost"))));
+    const client = new Ombak(url, { fetch: lose, onRetry: () => retries++ });
+    for (const write of [
+      () => client.counters("shared").update("k", increment()),
+      (key) => client.maps("lostTogether").put(key, { n: 1 }, { overwrite: true }),
+      (key) => client.maps("lostTogether").delete(key),
+      (key) => client.objects("shared").put(key, 1),
+    ]) {
+      await Promise.all([..."abcd"].map(write));
+    }
+    equal([(await db.counters("shared").get("k")).value, retries], [4, 12]);
+  },
+
+  async callsContinueAloneIfASharedRequestIsRefused(_, { url }) {
+    const behind = (refuse) => new Ombak(url, { fetch: async (target, init) => refuse(target) ?? fetch(target, init) }).counters("alone");
+    const denied = () => new Response("denied", { status: 403 });
+    const counters = behind((target) => (target.includes("/keys/") ? null : denied()));
+    const keys = [..."abc"];
+    await Promise.all(keys.map((key) => counters.update(key, increment())));
+    equal((await Promise.all(keys.map((key) => counters.get(key)))).map((item) => item.value), [1, 1, 1]);
+    const fault = { status: 500, code: "fault", detail: "a bug", outcome: "unknown" };
+    const headers = { "Content-Type": "application/problem+json" };
+    const faulty = behind((target) => (target.includes("/keys/") ? denied() : Response.json(fault, { status: 500, headers })));
+    const errors = await Promise.all(keys.map((key) => faulty.update(key, increment()).catch((error) => error.name)));
+    equal(errors, ["NotApplied", "OutcomeUnknown", "OutcomeUnknown"]);
+  },
+
   async noRetryAfterSleep(_, { url }) {
     const { now } = Date;
     const lost = { count: 1 };

@@ -8,15 +8,17 @@ from typing import Any, ClassVar, Concatenate, cast
 
 from . import _wire as wire
 from ._drivers import Async, Blocking, Emit, Notify, Receive, Steps, Stream, iterator, operation
-from ._errors import FeedGap, NotApplied, OmbakError, Unavailable
+from ._errors import FeedGap, NotApplied, OmbakError, Unavailable, no_response
 from ._items import Item, decode_item
-from ._session import Outcome, Request, Session, no_response, problem
+from ._session import Outcome, Request, Session, problem
 from ._wire import Json, Place
 from ._writes import BATCH_ITEMS_MAX, Context, Require, Write, send_write
 
 _PAGE = {"limit": BATCH_ITEMS_MAX}
 _WITH_ITEMS = {**_PAGE, "values": True, "etags": True, "document": True}
 _READ = "?etags=true&document=true"
+# A larger object is read separately, so that it delays no other call.
+_SHARED_READ = f"/get{_READ}&value_bytes_max=65536"
 POLL_SECONDS = 10
 # An idle watch receives a comment every five seconds.
 _WATCH_SILENCE_SECONDS = 20
@@ -33,10 +35,13 @@ class Change[T: Item[Any]]:
 
 def read_item(session: Session, place: Place, key: str, listed: Json | None = None) -> Steps[Item[Any] | None]:
     """Reads an object, unless `listed` already contains it."""
-    if listed is not None and "too_large" not in listed and "error" not in listed:
+    if listed is not None and wire.is_whole(listed):
         return decode_item(place, key, listed)
+    request = Request("GET", place.key_path(key) + _READ, "type")
+    if listed is None:
+        request.shared = place.prefix + _SHARED_READ, lambda _: wire.dump_name(key)
     try:
-        return decode_item(place, key, (yield from session.read(place.key_path(key) + _READ, "type")))
+        return decode_item(place, key, (yield from session.send(request)))
     except NotApplied as error:
         if error.code != "not_found":
             raise
@@ -105,7 +110,7 @@ class Bucket[D: (Blocking, Async), T: Item[Any]]:
                 step = len(chunk) // 2
                 continue
             for key, listed in zip(chunk, page["objects"], strict=True):
-                if atomic and ("too_large" in listed or "error" in listed):
+                if atomic and not wire.is_whole(listed):
                     raise problem(listed.get("error", {"code": "too_large", "detail": f"{key!r} is too large"}))
                 items.append((yield from self._read(key, listed)))
         return items

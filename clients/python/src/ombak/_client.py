@@ -54,8 +54,8 @@ class _Client[D: (Blocking, Async)]:
 
         A request is retried for `timeout` seconds, and `on_retry` receives the reason for each retry.
         """
-        self._session = Session(urls, user, password, timeout, on_retry)
         self._driver: D = self._DRIVER(verify)
+        self._session = Session(urls, user, password, timeout, on_retry, self._driver._owner)
 
     @overload
     def maps(self, bucket: str, *, type: str = "maps") -> Maps[D]: ...

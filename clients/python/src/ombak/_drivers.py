@@ -111,6 +111,8 @@ class _Driver[C: (Connection, AsyncConnection)]:
 class Blocking(_Driver[Connection]):
     """The type argument of the buckets of Ombak, as in `Maps[Blocking]`."""
 
+    _owner = staticmethod(os.getpid)
+
     def _send(self, send: Send, stream: list[Connection]) -> Response:
         deadline = time.monotonic() + send.timeout
         connection = self._take(os.getpid(), send.address)
@@ -164,6 +166,8 @@ class Blocking(_Driver[Connection]):
 class Async(_Driver[AsyncConnection]):
     """The type argument of the buckets of AsyncOmbak, as in `Maps[Async]`."""
 
+    _owner = staticmethod(asyncio.get_running_loop)
+
     async def _send(self, send: Send, stream: list[AsyncConnection]) -> Response:
         loop = asyncio.get_running_loop()
         deadline = time.monotonic() + send.timeout
@@ -197,8 +201,15 @@ class Async(_Driver[AsyncConnection]):
             await asyncio.sleep(effect.seconds)
             return None
         loop = asyncio.get_running_loop()
+        thread = threading.get_ident()
         woken = asyncio.Event()
-        if has_begun := effect.begin(lambda: loop.is_closed() or loop.call_soon_threadsafe(woken.set)):
+
+        def wake() -> None:
+            if not loop.is_closed():
+                # Waking the loop from outside takes a system call.
+                woken.set() if threading.get_ident() == thread else loop.call_soon_threadsafe(woken.set)
+
+        if has_begun := effect.begin(wake):
             timer = loop.call_later(effect.timeout, woken.set)
             await woken.wait()
             timer.cancel()

@@ -48,3 +48,9 @@ class FeedGap(OmbakError):
 
 class SiblingsError(OmbakError):
     """A plain object has several concurrent values. Read `siblings`, and put one value with the object as context."""
+
+
+def no_response(message: str) -> Unavailable:
+    error = Unavailable(message, "no_response")
+    error._outcome = "unknown"
+    return error

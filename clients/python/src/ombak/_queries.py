@@ -55,7 +55,7 @@ class Documents[D: (Blocking, Async), T: Item[Any]](Bucket[D, T]):
             for listed in page["objects"]:
                 key = wire.to_name(listed["key"])
                 # A separate read could return a value that no longer matches.
-                if "too_large" in listed or "error" in listed:
+                if not wire.is_whole(listed):
                     raise problem(listed.get("error", {"code": "too_large", "detail": f"{key!r} is too large"}))
                 if (item := (yield from self._read(key, listed))) is not None:
                     items.append(item)

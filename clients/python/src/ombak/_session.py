@@ -11,8 +11,9 @@ from urllib.parse import quote, urlsplit
 
 from . import _wire as wire
 from ._clocks import Deadline, ServerClock
+from ._combiner import Group
 from ._drivers import Notify, Send, Sleep, Steps, Wait
-from ._errors import ConditionFailed, NotApplied, OmbakError, OutcomeUnknown, Unavailable
+from ._errors import ConditionFailed, NotApplied, OmbakError, OutcomeUnknown, Unavailable, no_response
 from ._http import Address, NotSent, Response
 from ._order import Order, Turn
 from ._wire import Json
@@ -23,6 +24,8 @@ _PAUSE_MIN = 0.05
 _PAUSE_MAX = 1.0
 # With several servers, a former primary may still serve old data, so the choice is checked this often.
 _RECHECK_SECONDS = 1.0
+# A slow object delays the other reads of a shared request only for this long.
+_SHARED_READ_SECONDS = 1.0
 
 
 def problem(body: Json) -> OmbakError:
@@ -32,12 +35,6 @@ def problem(body: Json) -> OmbakError:
     error = kind(body["detail"], body["code"])
     error.entry = body.get("entry")
     error._outcome = outcome
-    return error
-
-
-def no_response(message: str) -> Unavailable:
-    error = Unavailable(message, "no_response")
-    error._outcome = "unknown"
     return error
 
 
@@ -87,6 +84,8 @@ class Request:
     streams: bool = False
     review: Callable[[Json], OmbakError | None] | None = None
     """Returns an error if a successful response is a reason to retry, or to fail."""
+    shared: tuple[str, Callable[[str | None], str]] | None = None
+    """The batch route on which concurrent calls can share their first attempts, and this call's JSON for it."""
 
 
 class _Server:
@@ -105,7 +104,8 @@ class _Server:
 
 class Session:
     def __init__(self, urls: str | Sequence[str], user: str | None, password: str | None, timeout: float,
-                 on_retry: Callable[[OmbakError], object] | None) -> None:
+                 on_retry: Callable[[OmbakError], object] | None, owner: Callable[[], object]) -> None:
+        """`owner` returns the current process or event loop. Only its calls can share a request."""
         urls = [url.rstrip("/") for url in ([urls] if isinstance(urls, str) else urls)]
         if not urls or not all(_URL.fullmatch(url) for url in urls):
             raise ValueError("a server's URL must look like http://127.0.0.1:8098, without a login")
@@ -125,6 +125,8 @@ class Session:
         self._server = self._servers[0]
         self._trusted_until = 0.0
         self._order = Order()
+        self._owner = owner
+        self._groups: dict[object, Group] = {}
 
     def read(self, target: str, expects: str, wait: float = 0) -> Steps[Json]:
         return self.send(Request("GET", target, expects, wait=wait))
@@ -152,7 +154,11 @@ class Session:
         while True:
             began = monotonic()
             try:
-                return (yield from self._attempt(request, limit, deadline))
+                if len(self._servers) > 1 and began >= self._trusted_until:
+                    yield from self._choose_server(limit / 2, deadline)
+                is_first = pause == _PAUSE_MIN
+                attempt = self._share if is_first and request.shared else self._attempt
+                return (yield from attempt(self._server, request, limit, deadline))
             except OmbakError as failure:
                 error = failure
             if request.outcome:
@@ -170,10 +176,49 @@ class Session:
             yield Notify(partial(self._on_retry, error))
         yield Sleep(random.uniform(seconds / 2, seconds))
 
-    def _attempt(self, request: Request, limit: float, deadline: Deadline) -> Steps[Json]:
-        if len(self._servers) > 1 and monotonic() >= self._trusted_until:
-            yield from self._choose_server(limit / 2, deadline)
-        server = self._server
+    def _share(self, server: _Server, request: Request, limit: float, deadline: Deadline) -> Steps[Json]:
+        """Makes an attempt together with concurrent calls. It continues alone if their request has no result for it."""
+        assert request.shared
+        (target, entry), outcome = request.shared, request.outcome
+
+        def send(entries: list[str]) -> Steps[list[Json]]:
+            name, expects = ("writes", "results") if outcome else ("keys", "objects")
+            shared = Request("POST", target, expects, f'{{"{name}":[{",".join(entries)}]}}')
+            seconds = limit if outcome else min(limit, _SHARED_READ_SECONDS)
+            results: list[Json] = (yield from self._attempt(server, shared, seconds, deadline))[expects]
+            if len(results) != len(entries):
+                raise no_response(f"{server.url}: the response lacks some results")
+            return results
+
+        route = self._owner(), server, target
+        group = self._groups.get(route) or self._groups.setdefault(route, Group())
+        group.calls.append(None)
+        try:
+            result = None
+            try:
+                if group.combines():
+                    key = outcome.key(server.clock) if outcome else None
+                    result = yield from group.join(entry(key), send, deadline)
+            except OmbakError as error:
+                group.suspend()
+                if outcome and isinstance(error, Unavailable):
+                    raise
+                if outcome:
+                    outcome.note(error)
+            if result and outcome and "error" in result:
+                raise problem(result["error"])
+            if result and wire.is_whole(result):
+                del result["key"]
+                return result
+            if result:
+                group.suspend()
+            return (yield from self._attempt(server, request, limit, deadline))
+        finally:
+            group.calls.pop()
+            if not group.calls:
+                self._groups.pop(route, None)
+
+    def _attempt(self, server: _Server, request: Request, limit: float, deadline: Deadline) -> Steps[Json]:
         head = server.head(request.method, "/v1" + request.target) + self._headers + request.headers
         if request.outcome and request.outcome.is_keyed:
             head += f"Idempotency-Key: {request.outcome.key(server.clock)}\r\n"

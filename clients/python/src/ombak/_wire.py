@@ -74,6 +74,11 @@ def parse_or(text: str, fallback: Any, parse: Any = parse) -> Any:
         return fallback
 
 
+def is_whole(listed: Json) -> bool:
+    """Whether an item of a page or batch has its object."""
+    return "too_large" not in listed and "error" not in listed
+
+
 def text_of(term: object) -> str:
     """The text of an index term or a parameter."""
     return str(term.value if isinstance(term, Enum) else term)

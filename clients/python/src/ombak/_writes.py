@@ -7,10 +7,10 @@ from typing import Any
 from . import _wire as wire
 from ._conditions import Condition, missing
 from ._drivers import Steps
-from ._errors import BatchError, ConditionFailed, NotApplied, OmbakError, Unavailable
+from ._errors import BatchError, ConditionFailed, NotApplied, OmbakError, Unavailable, no_response
 from ._items import Item
 from ._order import Turn
-from ._session import Outcome, Request, Session, no_response, problem
+from ._session import Outcome, Request, Session, problem
 from ._wire import Json, Place
 
 Context = Item[Any] | str | None
@@ -19,6 +19,7 @@ Require = Condition | Sequence[Condition] | None
 UNREAD: Any = ...
 BATCH_ITEMS_MAX = 1000
 _BATCH_BYTES_MAX = 8 << 20
+_SHARED_BODY_LENGTH_MAX = 4096
 _QUERY = "?final=true&document=true"
 _OF_METHOD = {"POST": "&ignore_absent=true", "PUT": "&keep_concurrent=true", "DELETE": ""}
 _BATCH_QUERY = _QUERY + "".join(_OF_METHOD.values())
@@ -51,6 +52,7 @@ class Write[T]:
         self._tags = {condition._tag for condition in conditions if condition._tag}
         if len(self._tags) > 1:
             raise ValueError("a write takes only one of exists(), missing() and unchanged()")
+        self._is_conditional = bool(conditions)
         self._commutes = commutes and not conditions
         self._advice = ""
         """Explains a failed condition that the library has added."""
@@ -96,6 +98,9 @@ def send_write(session: Session, write: Write[Any], returns: bool = False) -> St
     headers = "".join([f"{name.replace('_', '-')}: {tag}\r\n" for name, tag in write._tags])
     body = "{" + ",".join(write._members) + "}"
     request = Request(method, write._place.key_path(write._key) + query, "type" if returns else None, body, headers)
+    # A condition may wait for a lock, which would delay the other calls.
+    if not returns and not write._is_conditional and len(body) <= _SHARED_BODY_LENGTH_MAX:
+        request.shared = f"{write._place.prefix}/write{query}", write._entry
     return _send(session, [write], request, write._idempotency_key)
 
 
