@@ -25,7 +25,7 @@ tsc() { # argument...
 }
 
 [ -x "$tools/bin/pip" ] || python3 -m venv "$tools"
-"$tools/bin/pip" install -q --disable-pip-version-check mypy==2.5.0 ruff==0.17.8 httpx==0.29.0 httptools
+"$tools/bin/pip" install -q --disable-pip-version-check mypy==2.5.0 ruff==0.17.8 httpx==0.29.0 httptools redis==8.2.1 psycopg==3.3.11
 check '*.sh .ci/run' shellcheck --external-sources
 check '*.py' "$tools/bin/ruff" check --no-cache --target-version py315
 check '*.py :!tests' "$tools/bin/mypy" --strict --cache-dir "$tools/mypy"

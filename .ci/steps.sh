@@ -184,7 +184,10 @@ case $1 in
         install_from_conda valkey-server valkey-server
         benches/compare.sh -n 1 -s 1 -k 100 {map,hset,fetch-map,counter,put,get,ping}-64 latency-map
         install_from_conda pgbench postgresql
-        benches/compare.sh -P -n 1 -s 1 -k 100 map-8 {query,indexed}-16
+        benches/compare.sh -P -i pbc,v1 -n 1 -s 1 -k 100 map-8 {query,indexed}-16
+        benches/compare.sh -a -w 1 -n 1 -s 1 -k 100 -i v1,async,node transaction-1
+        benches/compare.sh -a -w 0 -n 1 -s 1 -k 100 -i http,python fetch-map-16
+        TTL=1s benches/soak.sh 2 1
         TRAINING_KEYS=100 deploy/pgo/train.sh target/training
         ROUNDS=1 KEYS=100 benches/untrained.sh "$OMBAK" "$OMBAK"
         benches/chart.py | cmp - docs/reference/performance.svg

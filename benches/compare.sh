@@ -1,16 +1,22 @@
 #!/usr/bin/env bash
 # compare.sh [OPTION...] [CASE...] : compares Ombak with Valkey, PostgreSQL or another Ombak on this machine.
-# Both servers sync every write, start empty on the same disk, and get their load from benches/load. They take turns, and
-# each round gives one ratio. Each row of the result has the minimum, median and maximum of all rounds.
+# All servers sync every write, and start empty on the same disk. They take turns, and each round gives one ratio. Each row
+# of the result has the minimum, median and maximum of all rounds, and the medians of the rates and CPU times behind them.
+#   -i LIST      the interfaces, separated by commas (default: pbc). pbc, http (Riak's) and v1 get their load from
+#                benches/load, as Valkey does, and PostgreSQL from pgbench. The libraries python, async and node are
+#                compared with redis-py, psycopg, ioredis and pg. An interface skips the cases that it does not have
+#   -w COUNT     measures on fresh data, rewrites all data COUNT times, and measures again
+#   -a           all interfaces beside both Valkey and PostgreSQL, with 1 and 16 callers and -w 15. Later options narrow it
 #   -n ROUNDS    default: 5
 #   -s SECONDS   the length of each turn (default: 3)
-#   -k KEYS      the number of keys (default: 10000)
-#   -K KEYS      a different number for the second server. Each turn then waits until both servers are idle
+#   -k KEYS      the number of keys (default: 10000). A batch needs 1000
+#   -K KEYS      a different number for the other servers. Each turn then waits until its server is idle
 #   -d DIR       a directory on the disk to use (default: target). On a tmpfs, such as /dev/shm, syncs cost almost nothing
 #   -p PROGRAM   another Ombak binary, which replaces Valkey
-#   -P           PostgreSQL replaces Valkey, for the cases that -P -l lists. It gets its load from pgbench,
-#                and as much memory as Ombak's store. Each server is suspended during the other's turns
-#   -c           also counts system calls and context switches, which slows both servers. It needs perf, and usually root
+#   -P           PostgreSQL replaces Valkey. It gets as much memory as Ombak's store. Whenever it takes part, each server
+#                is suspended during the others' turns
+#   -c           also counts system calls and context switches under benches/load, which slows the servers. It needs perf,
+#                and usually root
 #   -l           lists the cases. CASE is a name, or a pattern such as 'counter-*' (default: all)
 # OMBAK names the program; by default, the script builds target/release/ombak. It needs Linux, and the programs of
 # PostgreSQL, Valkey or Redis on the PATH.
@@ -22,21 +28,55 @@ root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 . "$root/benches/measure.sh"
 # shellcheck source=benches/postgres.sh
 . "$root/benches/postgres.sh"
+# shellcheck source=benches/libraries/libraries.sh
+. "$root/benches/libraries/libraries.sh"
 usage() { sed -n '2,/^set/s/^# //p' "$0"; exit "$1"; }
 
-# A throughput case is named WORKLOAD-CONNECTIONS. `hset` compares a map update with a single HSET.
-all_cases=({map,hset,fetch-map,counter,put}-64{,-pipelined} {get,ping}-64 {map,counter,put}-256 map-{1,8,16} latency-{map,fetch-map}
+# A throughput case is named WORKLOAD-CALLERS.
+#   map, fetch-map       a map with a counter, a register, a flag and a set of ten members. `hset` is one HSET in Valkey
+#   transaction, batch   2 and 1,000 such updates
+#   fetch-100, list      100 of these maps, and all of them
+#   large, fetch-large   all 10,000 registers of one of 16 maps
+#   query, indexed       a customer's 20 latest orders through an index, and a change of an order's time
+all_cases=({map,hset,fetch-map,counter,put}-64{,-pipelined} {get,ping}-64 {map,counter,put}-256 map-8 indexed-16
+    {map,fetch-map,transaction,batch,fetch-100,list,large,fetch-large,query}-{1,16} latency-{map,fetch-map}
     p99-over-fsync writes-per-fsync)
-rounds=5 seconds=3 own_keys=10000 other_keys='' dir=$root/target other='' events='' rival=valkey lists=''
-while getopts n:s:k:K:d:p:Pclh option; do
+small_library_calls='^(map|fetch-map|transaction|fetch-100)-(1|16): (python|async|node) '
+large_maps=16
+
+has_case() { # interface-or-server case
+    case $1 in
+        pbc) [[ ! $2 =~ transaction|batch|fetch-100|list|query|indexed ]] ;;
+        http) [[ $2 =~ ^(fetch-)?(map|large)-[0-9]+$ ]] ;;
+        v1) has_case postgres "$2" && [[ $2 != list-* ]] ;;
+        python | async | node) has_case postgres "$2" && [[ $2 != indexed-* ]] ;;
+        valkey) [[ ! $2 =~ query|indexed ]] ;;
+        postgres) [[ $2 =~ -[0-9]+$ && ! $2 =~ hset|counter|put|get|ping ]] ;;
+        ombak | other) ;;
+        *) usage 2 >&2 ;;
+    esac
+}
+
+any_has_case() { # case interface-or-server...
+    local one
+    for one in "${@:2}"; do ! has_case "$one" "$1" || return 0; done
+    return 1
+}
+
+rounds=5 seconds=3 own_keys=10000 other_keys='' dir=$root/target other='' events='' lists='' rewrites=0
+interfaces=(pbc) rivals=(valkey) patterns=('*')
+while getopts i:w:an:s:k:K:d:p:Pclh option; do
     case $option in
+        i) IFS=, read -ra interfaces <<<"$OPTARG" ;;
+        w) rewrites=$OPTARG ;;
+        a) interfaces=(pbc http v1 python async node) rivals=(valkey postgres) patterns=('*-1' '*-16') rewrites=15 ;;
         n) rounds=$OPTARG ;;
         s) seconds=$OPTARG ;;
         k) own_keys=$OPTARG ;;
         K) other_keys=$OPTARG ;;
         d) dir=$OPTARG ;;
-        p) other=$OPTARG rival=other ;;
-        P) rival=postgres ;;
+        p) other=$OPTARG rivals=(other) ;;
+        P) rivals=(postgres) ;;
         c) need_tools perf; events=raw_syscalls:sys_enter,syscalls:sys_enter_epoll_wait,syscalls:sys_enter_futex,context-switches ;;
         l) lists=1 ;;
         h) usage 0 ;;
@@ -44,106 +84,143 @@ while getopts n:s:k:K:d:p:Pclh option; do
     esac
 done
 shift $((OPTIND - 1))
-[ "$rival" != postgres ] || all_cases=(map-{1,8,16,64})
-# `query` reads a customer's 20 latest orders through an index, and `indexed` changes the time of an order.
-[ "$rival" = valkey ] || all_cases+=({query,indexed}-16)
-[ -z "$lists" ] || { printf '%s\n' "${all_cases[@]}"; exit; }
+[ $# = 0 ] || patterns=("$@")
 cases=()
-for pattern in "${@:-*}"; do
+for pattern in "${patterns[@]}"; do
     count=${#cases[@]}
     for name in "${all_cases[@]}"; do
         # shellcheck disable=SC2053 # it is a pattern
-        [[ $name != $pattern ]] || cases+=("$name")
+        if [[ $name = $pattern ]] && any_has_case "$name" "${interfaces[@]}" && any_has_case "$name" "${rivals[@]}"; then cases+=("$name"); fi
     done
-    [ ${#cases[@]} -gt "$count" ] || { echo "compare.sh: no case matches $pattern" >&2; exit 2; }
+    [ ${#cases[@]} -gt "$count" ] || { echo "compare.sh: ${interfaces[*]} and ${rivals[*]} share no case like $pattern" >&2; exit 2; }
 done
+[ -z "$lists" ] || { printf '%s\n' "${cases[@]}"; exit; }
 
-if [ "$rival" = postgres ]; then
-    need_tools initdb pgbench
-elif [ "$rival" = valkey ]; then
-    if ! command -v valkey-server >/dev/null && command -v redis-server >/dev/null; then rival=redis; fi
-    need_tools "$rival-server"
-fi
+declare -A pid port http_port keys=([ombak]=$own_keys) program=([other]=$other [valkey]=valkey-server [postgres]=postgres)
+if ! command -v valkey-server >/dev/null && command -v redis-server >/dev/null; then program[valkey]=redis-server; fi
+for server in "${rivals[@]}"; do
+    need_tools "${program[$server]}"
+    keys[$server]=${other_keys:-$own_keys}
+done
 [ -n "${OMBAK:-}" ] || (cd "$root"; cargo build --locked --release)
 need_program
 (cd "$root"; cargo build --quiet --locked --release --package ombak-load --example load --target-dir target/load)
+install_libraries "${interfaces[@]}"
 
 mkdir -p "$dir"
 work=$(mktemp -d "$dir/compare.XXXXXX")
-declare -A pid port http_port protocol keys=([ombak]=$own_keys [$rival]=${other_keys:-$own_keys})
 trap 'kill_server; stop_postgres; for SERVER_PID in "${pid[@]}"; do kill_server; done; rm -rf "$work"' EXIT
 
 start_ombak() { # server program
     OMBAK=$2 start_server "$work/$1"
-    pid[$1]=$SERVER_PID port[$1]=$PORT http_port[$1]=$HTTP_PORT protocol[$1]=pbc SERVER_PID=''
+    pid[$1]=$SERVER_PID port[$1]=$PORT http_port[$1]=$HTTP_PORT SERVER_PID=''
+    [[ ! ${cases[*]} =~ query|indexed ]] || "$OMBAK" --data-dir "$work/$1/data" props set maps/orders \
+        '{"props": {"indexes": {"latest": {"fields": ["customer", "placed"]}}}}' >/dev/null
 }
 
 # Valkey cannot choose a free port, so this tries random ones. Snapshots and rewrites would only slow it down.
 start_valkey() {
     for _ in 1 2 3 4 5; do
-        port[$rival]=$((20000 + RANDOM % 10000)) protocol[$rival]=resp
-        "$rival-server" --port "${port[$rival]}" --bind 127.0.0.1 --dir "$work" --save '' --appendonly yes \
+        port[valkey]=$((20000 + RANDOM % 10000))
+        "${program[valkey]}" --port "${port[valkey]}" --bind 127.0.0.1 --dir "$work" --save '' --appendonly yes \
             --appendfsync always --auto-aof-rewrite-percentage 0 --maxclients 2000 >"$work/valkey.log" 2>&1 &
-        pid[$rival]=$!
+        pid[valkey]=$!
         if wait_for_line $! "$work/valkey.log" 'Ready to accept connections'; then return; fi
     done
     return 1
 }
 
-# Sets requests, rate, p50, p99, p999 and cpu_us, which is the server's CPU time per request.
-load() { # server workload connections mode...
-    local ticks counter=() target=("${protocol[$1]}" "127.0.0.1:${port[$1]}")
-    [[ ! $2 =~ orders|query|indexed ]] || target=(http "127.0.0.1:${http_port[$1]}")
-    [ -z "$events" ] || counter=(perf stat -x ',' -o "$work/events" -e "$events" -p "${pid[$1]}" --)
-    ticks=$(cpu_ticks "${pid[$1]}")
-    "${counter[@]}" "$root/target/load/release/examples/load" "${target[@]}" "$2" "${keys[$1]}" "${@:3}" >"$work/run"
-    read -r requests rate p50 p99 p999 <"$work/run"
-    cpu_us=$(ratio $((($(cpu_ticks "${pid[$1]}") - ticks) * 1000000 / $(getconf CLK_TCK))) "$requests")
-    [ -z "$other_keys" ] || wait_until_idle "${pid[$1]}" 600
+processes() { # server
+    echo "${pid[$1]}"
+    pgrep --parent "${pid[$1]}" || true
 }
 
-ratio() { awk -v a="$1" -v b="$2" 'BEGIN { printf "%.3f\n", a / b }'; }
+# A suspended server cannot do its background work during another's turn.
+signal_server() { # server signal
+    [ -z "${pid[postgres]:-}" ] || processes "$1" | xargs kill "-$2" 2>/dev/null || true
+}
 
-# Adds a measurement to a row of the current case.
-record() { printf '%s: %s\t%s\n' "$name" "$1" "$2" >>"$work/results"; } # row value
+# This includes child processes, also those that have ended.
+server_ticks() { # server
+    processes "$1" | sed 's|.*|/proc/&/stat|' | { xargs cat 2>/dev/null || true; } |
+        awk '{ sub(/.*\) /, ""); ticks += $12 + $13 + $14 + $15 } END { print ticks }'
+}
 
-throughput() { # workload connections pipeline
-    local -A rates
+# Sets requests, rate, and client_us and server_us, which are CPU times per request. benches/load also sets p50, p99 and p999.
+load() { # interface server workload callers mode...
+    local count=${keys[$2]} door=${port[$2]} client=("$root/target/load/release/examples/load") ticks TIMEFORMAT='%3U %3S'
+    [[ $3 != *large ]] || count=$large_maps
+    [ "$1" = pbc ] || door=${http_port[$2]:-$door}
+    [ -z "$events" ] || client=(perf stat -x ',' -o "$work/events" -e "$events" -p "${pid[$2]}" -- "${client[@]}")
+    case $1:$2:$5 in
+        python:* | async:* | node:*) client=(load_library "$1" "${2/other/ombak}" "$door" "$3" "$count" "$4" "$7") ;;
+        *:postgres:once) client=(fill_postgres "$3" "$count") ;;
+        *:postgres:*) client=(load_postgres "$3" "$count" "$4" "$7") ;;
+        *:valkey:*) client+=(resp "127.0.0.1:$door" "$3" "$count" "${@:4}") ;;
+        *) client+=("$1" "127.0.0.1:$door" "$3" "$count" "${@:4}") ;;
+    esac
+    : >"$work/events"
+    ticks=$(server_ticks "$2")
+    signal_server "$2" CONT
+    { time "${client[@]}" >"$work/run" 2>&3; } 3>&2 2>"$work/time"
+    signal_server "$2" STOP
+    ticks=$(($(server_ticks "$2") - ticks))
+    [ -z "$other_keys" ] || wait_until_idle "${pid[$2]}" 600
+    [ "$5" != once ] || return 0
+    read -r requests rate p50 p99 p999 <"$work/run"
+    server_us=$(ratio $((ticks * 1000000 / $(getconf CLK_TCK))) "$requests")
+    client_us=$(awk -v requests="$requests" '{ print ($1 + $2) * 1e6 / requests }' "$work/time")
+    # A library's client prints its own CPU time, without that of its start.
+    [ "${client[0]}" != load_library ] || client_us=$p50
+}
+
+fill() {
+    local server
     for server in "${order[@]}"; do
-        load "$server" "$1" "$2" closed "$3" "$seconds"
-        rates[$server]=$rate
-        record "$server, requests/s" "$rate"
-        record "$server, CPU us/request" "$cpu_us"
-        [ -z "$events" ] || grep '^[0-9]' "$work/events" | while IFS=, read -r count _ event _; do
-            record "$server, ${event#*:}/request" "$(ratio "$count" "$requests")"
+        [[ ! ${cases[*]} =~ map|hset|transaction|batch|fetch-100|list ]] || load pbc "$server" fill-map 64 once 16
+        [[ ! ${cases[*]} =~ get|put || $server = postgres ]] || load pbc "$server" put 64 once 16
+        [[ ! ${cases[*]} =~ large ]] || load pbc "$server" large 2 once 1
+        [[ ! ${cases[*]} =~ query|indexed || $server = valkey ]] || load v1 "$server" fill-orders 64 once 16
+    done
+}
+
+ratio() { awk -v a="$1" -v b="$2" 'BEGIN { printf "%.4f\n", a / b }'; }
+
+# Adds measurements to a row of the current case.
+record() { (IFS=$'\t'; echo "$name: $1$data$IFS${*:2}") >>"$work/results"; } # row value...
+
+throughput() { # workload callers pipeline
+    local interface server
+    for interface in "${interfaces[@]}"; do
+        has_case "$interface" "$name" || continue
+        local -A rates=() clients=() servers=()
+        for server in "${order[@]}"; do
+            has_case "$server" "$name" || continue
+            load "$interface" "$server" "$1" "$2" closed "$3" "$seconds"
+            rates[$server]=$rate clients[$server]=$client_us servers[$server]=$server_us
+            sed -n '/^[0-9]/p' "$work/events" | while IFS=, read -r count _ event _; do
+                record "$interface, $server, ${event#*:}/request" "$(ratio "$count" "$requests")"
+            done
+        done
+        for server in "${rivals[@]}"; do
+            has_case "$server" "$name" || continue
+            record "$interface / $server" "$(ratio "${rates[ombak]}" "${rates[$server]}")" "${rates[ombak]}" "${rates[$server]}" \
+                "${clients[ombak]}" "${clients[$server]}" "${servers[ombak]}" "${servers[$server]}"
         done
     done
-    record "ombak / $rival" "$(ratio "${rates[ombak]}" "${rates[$rival]}")"
-}
-
-# A suspended server cannot do its background work during the other's turn.
-against_postgres() { # workload connections
-    local -A rates
-    for server in "${order[@]}"; do
-        signal_server "$server" CONT
-        if [ "$server" = postgres ]; then load_postgres "$1" "$2" "$seconds"; else load ombak "$1" "$2" closed 1 "$seconds"; fi
-        signal_server "$server" STOP
-        rates[$server]=$rate
-        record "$server, requests/s" "$rate"
-    done
-    record 'ombak / postgres' "$(ratio "${rates[ombak]}" "${rates[postgres]}")"
 }
 
 # Both servers get half of the slower server's maximum rate.
 latency() { # workload
     local paced=1000000000
     for server in "${order[@]}"; do
-        load "$server" "$1" 64 closed 1 1
+        load pbc "$server" "$1" 64 closed 1 1
+        rate=${rate%.*}
         paced=$((rate / 2 < paced ? rate / 2 : paced))
     done
     record requests/s "$paced"
     for server in "${order[@]}"; do
-        load "$server" "$1" 64 paced "$paced" "$seconds"
+        load pbc "$server" "$1" 64 paced "$paced" "$seconds"
         record "$server, p50 us" "$p50"
         record "$server, p99 us" "$p99"
         record "$server, p99.9 us" "$p999"
@@ -160,9 +237,9 @@ p99_over_fsync() {
     disk=$(sync_time_us p99)
     record 'append and fdatasync, us' "$disk"
     for server in "${order[@]}"; do
-        load "$server" counter 64 closed 1 "$seconds"
+        load pbc "$server" counter 64 closed 1 "$seconds"
         record "$server at full load" "$(ratio "$p99" "$disk")"
-        load "$server" counter 64 paced 10000 "$seconds"
+        load pbc "$server" counter 64 paced 10000 "$seconds"
         record "$server at 10000/s" "$(ratio "$p99" "$disk")"
     done
 }
@@ -171,56 +248,54 @@ writes_per_fsync() {
     local connections syncs
     for connections in 1 4 16 64 256 1000; do
         syncs=$(status_counter "$work/ombak/data" syncs)
-        load ombak counter "$connections" closed 1 1
+        load pbc ombak counter "$connections" closed 1 1
         record "ombak, $connections connections" "$(ratio "$requests" $(($(status_counter "$work/ombak/data" syncs) - syncs)))"
     done
 }
 
+measure() { # regular expression of cases
+    local round
+    for round in $(seq "$rounds"); do
+        for name in "${cases[@]}"; do
+            [[ $name =~ $1 ]] || continue
+            case $name in
+                latency-*) latency "${name#latency-}" ;;
+                p99-over-fsync) p99_over_fsync ;;
+                writes-per-fsync) writes_per_fsync ;;
+                *-pipelined) throughput "${name%-64-pipelined}" 64 16 ;;
+                *) throughput "${name%-*}" "${name##*-}" 1 ;;
+            esac
+        done
+        order=("${order[@]:1}" "${order[0]}")
+        echo "round $round is done$data" >&2
+    done
+}
+
 start_ombak ombak "$OMBAK"
-case $rival in
-    other) start_ombak other "$other" ;;
-    postgres) start_postgres "$(status_counter "$work/ombak/data" 'bytes of memory that the store may take')" ;;
-    *) start_valkey ;;
-esac
-order=(ombak "$rival")
-for server in "${order[@]}"; do
-    [ "$server" != postgres ] || continue
-    [[ ! ${cases[*]} =~ map|hset ]] || load "$server" fill-map 64 once 16
-    [[ ! ${cases[*]} =~ get|put ]] || load "$server" put 64 once 16
-    [[ ${cases[*]} =~ query|indexed ]] || continue
-    "$OMBAK" props set maps/orders '{"props": {"indexes": {"latest": {"fields": ["customer", "placed"]}}}}' \
-        --data-dir "$work/$server/data" >/dev/null
-    load "$server" fill-orders 64 once 16
+for server in "${rivals[@]}"; do
+    case $server in
+        other) start_ombak other "$other" ;;
+        postgres) start_postgres "$(status_counter "$work/ombak/data" 'bytes of memory that the store may take')" ;;
+        valkey) start_valkey ;;
+    esac
+    echo "$("$OMBAK" --version) against $("${program[$server]}" --version | cut -d' ' -f1-3); $(nproc) processors, $(uname -sr)"
 done
-rival_program=$rival-server
-echo "$("$OMBAK" --version) against $("${other:-${rival_program/postgres-server/postgres}}" --version | cut -d' ' -f1-3); $(nproc) processors, $(uname -sr)"
+order=(ombak "${rivals[@]}") data=''
+fill
 echo "$rounds rounds of $seconds s on $(df --output=fstype "$work" | tail -1); load average before: $(cut -d' ' -f1-3 /proc/loadavg)"
 echo "an append and its fdatasync take $(sync_time_us p50) us (median)"
-for round in $(seq "$rounds"); do
-    for name in "${cases[@]}"; do
-        case $name in
-            latency-*) latency "${name#latency-}" ;;
-            p99-over-fsync) p99_over_fsync ;;
-            writes-per-fsync) writes_per_fsync ;;
-            *-pipelined) throughput "${name%-64-pipelined}" 64 16 ;;
-            *) if [ "$rival" = postgres ]; then against_postgres "${name%-*}" "${name##*-}"; else throughput "${name%-*}" "${name##*-}" 1; fi ;;
-        esac
-    done
-    order=("${order[1]}" "${order[0]}")
-    echo "round $round is done" >&2
-done
+if [ "$rewrites" -gt 0 ]; then
+    # The reads come first, because the writes rewrite their data.
+    data=', fresh'
+    measure 'fetch|list|query|get'
+    measure '^(latency-)?(map|hset|counter|put|ping|transaction|batch|large|indexed)|fsync'
+    for _ in $(seq "$rewrites"); do fill; done
+    data=', rewritten'
+fi
+measure .
 
-printf '%-60s %10s %10s %10s\n' '' min median max
-awk -F'\t' '!seen[$1]++ { print $1 }' "$work/results" | while read -r row; do
-    awk -F'\t' -v row="$row" '$1 == row { print $2 }' "$work/results" | sort -g | awk -v row="$row" '
-        { value[NR] = $1 }
-        END {
-            median = (value[int((NR + 1) / 2)] + value[int(NR / 2) + 1]) / 2
-            format = median < 100 ? " %10.2f" : " %10.0f"
-            printf "%-60s" format format format "\n", row, value[1], median, value[NR]
-        }'
-done
-for server in ombak "$rival"; do
+awk -v small="$small_library_calls" -f "$root/benches/medians.awk" "$work/results"
+for server in ombak "${rivals[@]}"; do
     # PostgreSQL has many processes.
     [ "$server" != postgres ] || continue
     echo "$server: ${keys[$server]} keys, peak memory $(($(memory_bytes "${pid[$server]}" VmHWM) >> 20)) MiB"

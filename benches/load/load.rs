@@ -20,7 +20,7 @@ use self::workload::Workload;
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
-const USAGE: &str = "usage: load http|pbc|resp ADDRESS WORKLOAD KEYS CONNECTIONS \
+const USAGE: &str = "usage: load pbc|http|v1|resp ADDRESS WORKLOAD KEYS CONNECTIONS \
                      (once PIPELINE | closed PIPELINE SECONDS | paced RATE SECONDS)";
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 const READ_BYTES: usize = 64 * 1024;
@@ -31,17 +31,19 @@ fn main() -> Result<()> {
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let [protocol, address, name, keys, connections, ref mode @ ..] = arguments[..] else { return Err(USAGE.into()) };
     let workload = match protocol {
-        "http" => http::workload(name),
+        "http" => http::riak_workload(name),
+        "v1" => http::v1_workload(name),
         "pbc" => pbc::workload(name),
         "resp" => resp::workload(name),
         _ => return Err(USAGE.into()),
     };
-    let (workload, keys): (_, u64) = (workload.ok_or("unknown workload")?, keys.parse()?);
+    let stride = keys.parse::<u64>()? / workload::objects(name) as u64;
+    let workload = workload.ok_or("unknown workload")?.with_stride(stride);
     let streams: Vec<_> = (0..connections.parse::<usize>()?).map(|_| connect(address)).collect::<io::Result<_>>()?;
-    let (random_key, began) = (|| fastrand::u64(..keys), Instant::now());
+    let (random_key, began) = (|| fastrand::u64(..stride), Instant::now());
     let mut latencies = match *mode {
         ["once", pipeline] => {
-            let mut all = 0..keys;
+            let mut all = 0..stride;
             closed_loop(&streams, &workload, pipeline.parse()?, |_| all.next())?
         }
         ["closed", pipeline, seconds] => {
@@ -54,7 +56,7 @@ fn main() -> Result<()> {
     let (count, seconds) = (latencies.len(), began.elapsed().as_secs_f64());
     latencies.sort_unstable();
     let [p50, p99, p999] = [500, 990, 999].map(|per_mille| latencies[count * per_mille / 1000].as_micros());
-    println!("{count} {:.0} {p50} {p99} {p999}", count as f64 / seconds);
+    println!("{count} {:.2} {p50} {p99} {p999}", count as f64 / seconds);
     Ok(())
 }
 

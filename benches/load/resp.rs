@@ -1,21 +1,26 @@
 //! The workloads in Valkey's protocol. A map is stored as a hash and a set.
 
-use crate::workload::{KEY, MEMBER, OBJECT_BYTES, REGISTER_BYTES, Workload, all_members, value};
+use crate::workload::{
+    KEY, LARGE_VALUE, MEMBER, NAME, Workload, all_members, for_each_object, large_fields, object_value,
+};
 
 pub(crate) fn workload(name: &str) -> Option<Workload> {
-    let fields = format!("name {} active 1", value(REGISTER_BYTES));
+    let fields = format!("name {NAME} active 1");
+    let multi = |commands: String| format!("MULTI; {}; EXEC", for_each_object(name, &commands, "; "));
     let update = |members: &str| {
-        format!("MULTI; HINCRBY map:{KEY} visits 1; HSET map:{KEY} {fields}; SADD tags:{KEY} {members}; EXEC")
+        multi(format!("HINCRBY map:{KEY} visits 1; HSET map:{KEY} {fields}; SADD tags:{KEY} {members}"))
     };
     let commands = match name {
         "ping" => "PING".to_owned(),
         "get" => format!("GET {KEY}"),
-        "put" => format!("SET {KEY} {}", value(OBJECT_BYTES)),
+        "put" => format!("SET {KEY} {}", object_value()),
         "counter" => format!("HINCRBY counter:{KEY} n 1"),
-        "map" => update(MEMBER),
+        "map" | "transaction" | "batch" => update(MEMBER),
         "fill-map" => update(&all_members().join(" ")),
         "hset" => format!("HSET flat:{KEY} visits 1 {fields} member-000000000001 1"),
-        "fetch-map" => format!("MULTI; HGETALL map:{KEY}; SMEMBERS tags:{KEY}; EXEC"),
+        "fetch-map" | "fetch-100" => multi(format!("HGETALL map:{KEY}; SMEMBERS tags:{KEY}")),
+        "large" => large_fields().fold(format!("HSET large:{KEY}"), |all, name| all + " " + &name + " " + LARGE_VALUE),
+        "fetch-large" => format!("HGETALL large:{KEY}"),
         _ => return None,
     };
     Some(Workload::new(name, &Vec::from_iter(commands.split("; ").map(encode)), replies_length))

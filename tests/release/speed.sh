@@ -17,7 +17,7 @@ cases=({map,fetch-map,counter,put}-64{,-pipelined} {get,ping}-64)
 usual=$OMBAK
 OMBAK=${STATIC_OMBAK:-$work/bin/ombak} benches/compare.sh -p "$usual" "$@" "${cases[@]}" | tee "$work/table"
 for name in "${cases[@]}"; do
-    median=$(awk -v name="$name:" '$1 == name && $3 == "/" { print $(NF - 1) }' "$work/table")
+    median=$(awk -v name="$name:" '$1 == name && $3 == "/" { print $6 }' "$work/table")
     expect "$name: static / usual is $median" 1 "$(awk -v median="$median" 'BEGIN { print (median + 0 >= 0.9) }')"
 done
 summary
