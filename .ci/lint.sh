@@ -20,7 +20,7 @@ eslint() { # file...
 }
 
 tsc() { # argument...
-    npm install --silent --prefix "$tools" typescript@7 @types/node@26 undici@8
+    npm install --silent --prefix "$tools" typescript@7 @types/node@26 http-parser-js@0.5
     "$tools/node_modules/.bin/tsc" "$@"
 }
 

@@ -24,7 +24,7 @@ export class Group {
     this.#suspendedUntil = performance.now() + SUSPENSION_MS;
   }
 
-  /** Returns the entry's result, or undefined if no other call has joined. The first call's `send` sends all entries. */
+  /** Returns the entry's result, or undefined if it stayed alone. The first call's `send` sends all entries. */
   async join(entry: string, send: (entries: string[]) => Promise<Body[]>): Promise<Body | undefined> {
     if (!this.#next || this.#next.entries.length === ENTRIES_MAX) {
       const entries: string[] = [];

@@ -1,66 +1,126 @@
-// The entry point for Node. It sends requests with undici's dispatcher, which is several times as fast as `fetch`.
+// The entry point for Node. It sends requests on its own sockets, which is much faster than `fetch` or undici.
 
-import { Agent, type Dispatcher } from "undici";
+import * as net from "node:net";
+import * as tls from "node:tls";
+import { HTTPParser, type OnHeadersCompleteParser } from "http-parser-js";
 import { Ombak as Base } from "./client.js";
-import { type HttpResponse, NotSent, type Transport, onAbort, withFetch } from "./transport.js";
+import { type HttpRequest, type HttpResponse, NotSent, type Transport, onAbort, withFetch } from "./transport.js";
 
 export * from "./index.js";
 
-const agent = new Agent({ headersTimeout: 0, bodyTimeout: 0, allowH2: false });
+const IDLE_CONNECTIONS_MAX = 100;
+/** A proxy may drop a connection that is idle for longer, just when it is used again. */
+const IDLE_MS_MAX = 4000;
+/** All connections share it, because each handles its data at once. */
+const buffer = Buffer.allocUnsafe(1 << 16);
+const idle = new Map<string, Connection[]>();
 const forStreams = withFetch();
+
+type Head = Parameters<OnHeadersCompleteParser>[0];
+
+function header({ headers }: Head, name: string): string | null {
+  for (let at = 0; at < headers.length; at += 2) {
+    if (headers[at].length === name.length && headers[at].toLowerCase() === name) return headers[at + 1];
+  }
+  return null;
+}
+
+class Connection {
+  readonly #socket: net.Socket;
+  readonly #parser = new HTTPParser(HTTPParser.RESPONSE);
+  readonly #host: string;
+  readonly #prefix: string;
+  #isConnected = false;
+  #usedAt = 0;
+  #chunks: Buffer[] = [];
+  /** Ends the current request. */
+  #settle?: (result: HttpResponse | Error) => void;
+
+  constructor(
+    url: string,
+    private readonly pool: Connection[],
+  ) {
+    const { protocol, host, hostname, port, pathname } = new URL(url);
+    const isSecure = protocol === "https:";
+    const name = hostname.replace(/[[\]]/g, "");
+    const onread = { buffer, callback: (length: number) => (this.#receive(length), true) };
+    const options = { host: name, port: Number(port || (isSecure ? 443 : 80)), onread };
+    this.#host = host;
+    this.#prefix = pathname.replace(/\/$/, "");
+    const servername = net.isIP(name) ? "" : name;
+    this.#socket = isSecure ? tls.connect({ ...options, servername }) : net.connect(options);
+    // The timer of a request keeps the process alive.
+    this.#socket.setNoDelay().unref();
+    this.#socket.once(isSecure ? "secureConnect" : "connect", () => (this.#isConnected = true));
+    this.#socket.on("error", (error) => this.#fail(error));
+    this.#socket.on("end", () => this.#parser.finish());
+    this.#socket.on("close", () => this.#fail(new Error("the connection was closed before the response ended")));
+    this.#parser[HTTPParser.kOnBody] = (chunk) => this.#chunks.push(Buffer.from(chunk));
+    // This avoids the callback for headers, whose arguments depend on a global mode of the parser.
+    const state = this.#parser as unknown as { info: Head };
+    this.#parser[HTTPParser.kOnMessageComplete] = () => this.#complete(state.info);
+  }
+
+  /** Closes the connection if it is no longer usable. */
+  check(): boolean {
+    if (performance.now() - this.#usedAt > IDLE_MS_MAX) this.#socket.destroy();
+    return this.#socket.writable;
+  }
+
+  exchange({ target, method, headers, body = "", timeoutMs, signal }: HttpRequest): Promise<HttpResponse> {
+    let head = `${method} ${this.#prefix}${target} HTTP/1.1\r\nHost: ${this.#host}\r\n`;
+    for (const name of Object.keys(headers)) head += `${name}: ${headers[name]}\r\n`;
+    if (body) head += `Content-Length: ${Buffer.byteLength(body)}\r\n`;
+    this.#socket.write(`${head}\r\n${body}`);
+    return new Promise((resolve, reject) => {
+      const timeOut = () => this.#fail(new Error("the server did not respond in time"));
+      const timer = setTimeout(timeOut, timeoutMs);
+      const forget = onAbort(signal, timeOut);
+      this.#settle = (result) => {
+        this.#settle = undefined;
+        clearTimeout(timer);
+        forget();
+        return result instanceof Error ? reject(result) : resolve(result);
+      };
+    });
+  }
+
+  #receive(length: number): void {
+    const parsed = this.#settle ? this.#parser.execute(buffer, 0, length) : new Error("no request was sent");
+    if (parsed instanceof Error) this.#fail(new Error(`the response is not HTTP: ${parsed.message}`));
+  }
+
+  #complete(head: Head): void {
+    if (head.statusCode < 200) return;
+    const text = (this.#chunks.length === 1 ? this.#chunks[0] : Buffer.concat(this.#chunks)).toString();
+    this.#chunks = [];
+    this.#usedAt = performance.now();
+    // A server that refuses a large body responds before it has read the body.
+    const isReusable = this.#settle && head.shouldKeepAlive && this.#socket.writableLength === 0;
+    if (isReusable && this.pool.length < IDLE_CONNECTIONS_MAX) this.pool.push(this);
+    else this.#socket.destroy();
+    this.#settle?.({
+      status: head.statusCode,
+      contentType: header(head, "content-type") ?? "",
+      date: header(head, "date"),
+      isReplayed: header(head, "idempotent-replayed") !== null,
+      text,
+    });
+  }
+
+  #fail(cause: Error & { code?: string }): void {
+    this.#socket.destroy();
+    this.#settle?.(new (this.#isConnected ? Error : NotSent)(cause.message || cause.code, { cause }));
+  }
+}
 
 const transport: Transport = (request) => {
   if (request.streams) return forStreams(request);
-  return new Promise((resolve, reject) => {
-    const { url, target, method, headers, body, timeoutMs, signal } = request;
-    const response: HttpResponse = { status: 0, contentType: "", date: null, isReplayed: false, text: "" };
-    const chunks: Buffer[] = [];
-    let started: Dispatcher.DispatchController | undefined;
-    let failure: Error | undefined;
-    const fail = (cause: Error & { code?: string }) => {
-      if (failure) return;
-      failure = new (started ? Error : NotSent)(cause.message || cause.code, { cause });
-      settle(reject, failure);
-      started?.abort(failure);
-    };
-    const timeOut = () => fail(new Error("the server did not respond in time"));
-    const timer = setTimeout(timeOut, timeoutMs);
-    const forget = onAbort(signal, timeOut);
-    const settle = <T>(end: (result: T) => void, result: T) => {
-      clearTimeout(timer);
-      forget();
-      end(result);
-    };
-    const pathStart = `${url}/`.indexOf("/", "https://".length);
-    const options = {
-      origin: url.slice(0, pathStart),
-      path: url.slice(pathStart) + target,
-      headers,
-      body,
-      reset: false,
-    };
-    agent.dispatch(
-      { ...options, method: method as "GET", idempotent: false },
-      {
-        onRequestStart(request) {
-          if (failure) request.abort(failure);
-          else started = request;
-        },
-        onResponseStart(_, status, headers) {
-          response.status = status;
-          response.contentType = String(headers["content-type"] ?? "");
-          response.date = String(headers.date ?? "");
-          response.isReplayed = "idempotent-replayed" in headers;
-        },
-        onResponseData: (_, chunk) => chunks.push(chunk),
-        onResponseEnd() {
-          response.text = (chunks.length === 1 ? chunks[0] : Buffer.concat(chunks)).toString();
-          settle(resolve, response);
-        },
-        onResponseError: (_, error) => fail(error),
-      },
-    );
-  });
+  if (Object.values(request.headers).some((it) => /[\r\n]/.test(it))) throw new NotSent("a header has a line break");
+  const pool = idle.getOrInsertComputed(request.url, () => []);
+  let connection = pool.pop();
+  while (connection && !connection.check()) connection = pool.pop();
+  return (connection ?? new Connection(request.url, pool)).exchange(request);
 };
 
 export class Ombak extends Base {

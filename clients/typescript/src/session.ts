@@ -119,7 +119,7 @@ export class Session {
   constructor(urls: string | readonly string[], options: ClientOptions, transport: Transport) {
     const { user, password, timeoutMs = 30_000 } = options;
     this.#urls = [urls].flat().map((url) => url.replace(/\/+$/, ""));
-    if (this.#urls.length === 0 || !this.#urls.every((url) => SERVER_URL.test(url))) {
+    if (this.#urls.length === 0 || !this.#urls.every((url) => SERVER_URL.test(url) && URL.canParse(url))) {
       throw new TypeError("a server's URL must look like http://127.0.0.1:8098, without a login");
     }
     if (!(timeoutMs > 0 && timeoutMs <= 1_800_000)) {

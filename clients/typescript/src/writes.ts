@@ -136,6 +136,7 @@ async function send(session: Session, writes: Write[], request: Request, key?: s
 
 export function sendWrite(session: Session, write: Write, returns = false): Promise<Body> {
   const { path, members, tag, idempotencyKey } = write;
+  const { place } = write.parts;
   const method = String(write.parts.method);
   const query = QUERY + OF_METHOD[method];
   const body = `{${members.join(",")}}`;
@@ -148,7 +149,7 @@ export function sendWrite(session: Session, write: Write, returns = false): Prom
     body,
     headers: tag && { [tag[0].replaceAll("_", "-")]: tag[1] },
   };
-  if (isShared) request.shared = { target: `${write.parts.place.prefix}/write${query}`, entry: (it) => write.entry(it) };
+  if (isShared) request.shared = { target: `${place.prefix}/write${query}`, entry: (key) => write.entry(key) };
   return send(session, [write], request, idempotencyKey);
 }
 

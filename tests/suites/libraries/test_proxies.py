@@ -4,13 +4,14 @@ import asyncio
 import os
 import socket
 import sys
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 import ombak
 import pytest
 from ombak import AsyncOmbak, Ombak, increment, unchanged
-from servers import Nginx, Proxy, run, wait_until
+from servers import PATIENCE, Nginx, Proxy, run, wait_until
 
 NODE = ["node", "--input-type=module", "-e"]
 
@@ -73,6 +74,42 @@ def test_a_response_that_trickles_in_is_given_up():
         with pytest.raises(ombak.Unavailable):
             Ombak(f"http://127.0.0.1:{listener.getsockname()[1]}", timeout=0.5).maps("b").get("k")
         sender.result()
+
+
+def test_node_reads_every_framing_of_a_response_and_retries_a_broken_one():
+    body = '{"props": {"name": "é"}}'.encode()
+    ok = b"HTTP/1.1 200 OK\r\n"
+    sized = ok + b"Content-Length: %d\r\n\r\n%s" % (len(body), body)
+    chunks = b"".join(b"1\r\n%c\r\n" % byte for byte in body)
+    connections = [
+        [b"HTTP/1.1 103 Early Hints\r\n\r\n" + sized, ok + b"Transfer-Encoding: chunked\r\n\r\n" + chunks + b"0\r\n\r\n",
+         ok + b"\r\n" + body],
+        [sized[:-1]], [b"not HTTP\r\n"], [sized],
+    ]
+
+    def respond(listener):
+        listener.settimeout(PATIENCE)
+        for responses in connections:
+            with listener.accept()[0] as connection:
+                for response in responses:
+                    connection.recv(65536)
+                    connection.sendall(response)
+
+    script = """import { Ombak } from "ombak";
+        const maps = new Ombak(process.argv[1], { onRetry: (error) => console.log(error.code) }).maps("b");
+        for (let count = 0; count < 4; count++) console.log((await maps.properties()).name);"""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        threading.Thread(target=respond, args=[listener], daemon=True).start()
+        printed = run(*NODE, script, f"http://127.0.0.1:{listener.getsockname()[1]}")
+    assert printed.split() == ["é", "é", "é", "no_response", "no_response", "é"]
+
+
+def test_node_reports_the_refusal_of_a_body_that_the_server_has_not_read(start):
+    script = """import { Ombak } from "ombak";
+        const maps = new Ombak(process.argv[1]).maps("b");
+        const error = await maps.update("k", { text: "x".repeat(30e6) }).catch((error) => error);
+        console.log(error.name, error.code, await maps.get("k"));"""
+    assert run(*NODE, script, start(frame_size_bytes_max=100_000).url) == "NotApplied over_limit null\n"
 
 
 def test_cancelled_calls_leave_no_socket_open(server):

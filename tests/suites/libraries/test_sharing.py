@@ -10,6 +10,11 @@ from ombak import AsyncOmbak, NotApplied, Ombak, increment
 from servers import PATIENCE
 
 
+@pytest.fixture(autouse=True)
+def two_calls_suffice(monkeypatch):
+    monkeypatch.setattr("ombak._combiner._CALLS_MIN", 2)
+
+
 def together(call, keys):
     async def gather():
         return await asyncio.gather(*map(call, keys), return_exceptions=True)

@@ -12,6 +12,8 @@ from ._wire import Json
 
 # Several requests can use several of the server's cores.
 _ENTRIES_MAX = 32
+# With fewer calls, waiting for each other costs more than it saves.
+_CALLS_MIN = 8
 _SUSPENSION_SECONDS = 1
 
 type _Send = Callable[[list[str]], Steps[list[Json]]]
@@ -37,8 +39,7 @@ class Group:
         self._latest: _Shared | None = None
 
     def combines(self) -> bool:
-        """A lone call is sent at once."""
-        return len(self.calls) > 1 and monotonic() >= self._suspended_until
+        return len(self.calls) >= _CALLS_MIN and monotonic() >= self._suspended_until
 
     def suspend(self) -> None:
         """Combining wastes requests if their calls must be repeated separately."""
