@@ -12,7 +12,7 @@ install_libraries() { # interface...
     [[ $* =~ node ]] || return 0
     rm -rf "$LIBRARIES/source/src"
     cp -rT "$root/clients/typescript" "$LIBRARIES/source"
-    (cd "$LIBRARIES"; npm install --silent --prefix . --no-audit --no-fund "./$(npm pack --silent ./source)" ioredis@6.2.0 pg@8.23.1)
+    (cd "$LIBRARIES" && npm install --silent --prefix . --no-audit --no-fund "./$(npm pack --silent ./source)" ioredis@6.2.0 pg@8.23.1)
 }
 
 load_library() { # interface server port workload keys callers seconds

@@ -108,7 +108,9 @@ function randomKeys(count) {
   return keys;
 }
 
-const client = /** @type {ReturnType<typeof ombak>} */ ({ ombak, valkey, postgres }[server]?.());
+/** @type {Record<string, () => object>} */
+const clients = { ombak, valkey, postgres };
+const client = /** @type {ReturnType<typeof ombak>} */ (clients[server]());
 const count = { transaction: 2, "fetch-100": 100, batch: 1000 }[workload] ?? 1;
 const newName = () => `${digits(random(1e15), 16)}${digits(random(1e15), 16)}${"v".repeat(32)}`;
 const newField = (/** @type {unknown} */ _, /** @type {number} */ at) => [

@@ -4,6 +4,8 @@ import type { Body } from "./wire.js";
 
 /** Several requests can use several of the server's cores. */
 const ENTRIES_MAX = 32;
+/** With fewer calls, waiting for each other costs more than it saves. */
+const CALLS_MIN = 8;
 const SUSPENSION_MS = 1000;
 /** In Node, this also waits for the calls that other sockets cause in the same turn of the event loop. */
 const soon: (work: () => void) => unknown = globalThis.setImmediate ?? ((work) => queueMicrotask(work));
@@ -14,9 +16,8 @@ export class Group {
   #suspendedUntil = 0;
   #next?: { entries: string[]; results: Promise<Body[] | undefined> };
 
-  /** A lone call is sent at once. */
   combines(): boolean {
-    return this.calls > 1 && performance.now() >= this.#suspendedUntil;
+    return this.calls >= CALLS_MIN && performance.now() >= this.#suspendedUntil;
   }
 
   /** Combining wastes requests if their calls must be repeated separately. */

@@ -290,23 +290,23 @@ const checks = {
       (key) => client.maps("lostTogether").delete(key),
       (key) => client.objects("shared").put(key, 1),
     ]) {
-      await Promise.all([..."abcd"].map(write));
+      await Promise.all([..."abcdefghij"].map(write));
     }
-    equal([(await db.counters("shared").get("k")).value, retries], [4, 12]);
+    equal([(await db.counters("shared").get("k")).value, retries], [10, 12]);
   },
 
   async callsContinueAloneIfASharedRequestIsRefused(_, { url }) {
     const behind = (refuse) => new Ombak(url, { fetch: async (target, init) => refuse(target) ?? fetch(target, init) }).counters("alone");
     const denied = () => new Response("denied", { status: 403 });
     const counters = behind((target) => (target.includes("/keys/") ? null : denied()));
-    const keys = [..."abc"];
+    const keys = [..."abcdefghi"];
     await Promise.all(keys.map((key) => counters.update(key, increment())));
-    equal((await Promise.all(keys.map((key) => counters.get(key)))).map((item) => item.value), [1, 1, 1]);
+    equal((await Promise.all(keys.map((key) => counters.get(key)))).map((item) => item.value), Array(9).fill(1));
     const fault = { status: 500, code: "fault", detail: "a bug", outcome: "unknown" };
     const headers = { "Content-Type": "application/problem+json" };
     const faulty = behind((target) => (target.includes("/keys/") ? denied() : Response.json(fault, { status: 500, headers })));
     const errors = await Promise.all(keys.map((key) => faulty.update(key, increment()).catch((error) => error.name)));
-    equal(errors, ["NotApplied", "OutcomeUnknown", "OutcomeUnknown"]);
+    equal(errors, [...Array(7).fill("NotApplied"), "OutcomeUnknown", "OutcomeUnknown"]);
   },
 
   async noRetryAfterSleep(_, { url }) {
