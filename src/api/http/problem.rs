@@ -62,6 +62,7 @@ codes! {
     CONFLICT "conflict" CONFLICT;
     DUPLICATE "duplicate" CONFLICT;
     NEEDS_INDEX "needs_index" CONFLICT;
+    KEY_EXPIRED "idempotency_key_expired" CONFLICT;
     NO_FEED "no_feed" CONFLICT;
     GONE "gone" GONE;
     PRECONDITION_FAILED "precondition_failed" PRECONDITION_FAILED;
@@ -73,6 +74,7 @@ codes! {
     TOO_LARGE "too_large" UNPROCESSABLE_ENTITY;
     SKIPPED "skipped" FAILED_DEPENDENCY;
     INSECURE "insecure" UPGRADE_REQUIRED;
+    HEADERS_TOO_LARGE "headers_too_large" REQUEST_HEADER_FIELDS_TOO_LARGE;
     APPLIED "applied" INTERNAL_SERVER_ERROR;
     FAULT "fault" INTERNAL_SERVER_ERROR;
     UNAVAILABLE "unavailable" SERVICE_UNAVAILABLE;
@@ -89,7 +91,7 @@ impl Code {
             | Self::INVALID
             | Self::OVER_LIMIT
             | Self::WRONG_TYPE => Some("refused"),
-            Self::UNCERTAIN | Self::FAULT => Some("unknown"),
+            Self::UNCERTAIN | Self::FAULT | Self::KEY_EXPIRED => Some("unknown"),
             Self::APPLIED => Some("applied"),
             Self::KEY_REUSED => Some("key_used"),
             _ => None,
@@ -163,6 +165,7 @@ impl Problem {
 
     fn of_engine(error: &EngineError) -> Self {
         let code = match error.class() {
+            _ if matches!(error, EngineError::KeyExpired) => Code::KEY_EXPIRED,
             ErrorClass::Invalid => Code::INVALID,
             ErrorClass::NoSuchType => Code::NO_SUCH_TYPE,
             ErrorClass::WrongType => Code::WRONG_TYPE,
@@ -365,6 +368,7 @@ impl From<HttpError> for Problem {
         let code = match error {
             HttpError::Misdirected => Code::MISDIRECTED,
             HttpError::Stranger => Code::FOREIGN_ORIGIN,
+            HttpError::HeadTooLarge { .. } => Code::HEADERS_TOO_LARGE,
             HttpError::BodyTooLarge { .. } => Code::OVER_LIMIT,
             HttpError::BodyTimeout => Code::SLOW_BODY,
             HttpError::Body(_) | HttpError::Checksum | HttpError::Utf16 => Code::MALFORMED,

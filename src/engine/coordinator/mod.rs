@@ -99,7 +99,10 @@ impl<'a> Coordinator<'a> {
             if let Some(datacenters) = datacenters {
                 Box::pin(self.prepare_remote(write, datacenters)).await?;
             }
-            self.assumes_alive = write.kind.is_update() && write.expiry.is_on();
+            if write.expiry.is_on() {
+                write.engine.inner.expiry_backlog.admit(1).await;
+                self.assumes_alive = write.kind.is_update();
+            }
             loop {
                 let turn = self.lock(write, change.size()).await?;
                 if write.consistency.is_some() && Box::pin(is_late(write, receipt)).await? {
@@ -344,6 +347,7 @@ fn final_reason(refusal: Result<&Unmet, &EngineError>) -> Option<Reason> {
             Some(Reason::NotPresent)
         }
         Err(EngineError::Store(StoreError::Duplicate(_))) => Some(Reason::Conflict),
+        Err(EngineError::Store(StoreError::Incomparable { .. })) => Some(Reason::WrongType),
         Err(
             EngineError::UpdateLimit(_)
             | EngineError::Object(ObjectError::TooLarge(_))

@@ -122,6 +122,8 @@ pub enum StoreError {
          idempotency_keys_max"
     )]
     TooManyKeys,
+    #[error("too many reads are waiting for the disk: try again later")]
+    DiskBusy,
     /// The request needs a quorum of every datacenter.
     #[error("nothing was written, because this request needs every datacenter and one is unreachable")]
     DatacenterUnreachable,
@@ -146,6 +148,11 @@ pub enum StoreError {
          lists"
     )]
     ManyMembers { fields: Box<str>, members_max: usize },
+    #[error(
+        "nothing was written, because the unique index on {fields} cannot compare objects, nested lists or values of \
+         several types"
+    )]
+    Incomparable { fields: Box<str> },
 }
 
 /// A violation of a unique index.
@@ -196,6 +203,7 @@ impl StoreError {
             | Self::Shortfall { quorum: QuorumName::W | QuorumName::Dw, .. } => ErrorClass::Uncertain,
             Self::IncompleteContext => ErrorClass::Conflict,
             Self::Duplicate(_) => ErrorClass::Duplicate,
+            Self::Incomparable { .. } => ErrorClass::WrongType,
             Self::TooLarge { .. } | Self::LongNames { .. } | Self::ManyRows { .. } | Self::ManyMembers { .. } => {
                 ErrorClass::OverLimit
             }
@@ -214,6 +222,7 @@ impl StoreError {
             | Self::StaleFormerPrimary
             | Self::Resyncing
             | Self::TooManyKeys
+            | Self::DiskBusy
             | Self::DatacenterUnreachable
             | Self::Changing
             | Self::NotClaimed => ErrorClass::Unavailable,
@@ -245,8 +254,11 @@ impl StoreError {
             | Self::LongNames { .. }
             | Self::NoMemory
             | Self::Changing
+            | Self::DiskBusy
             | Self::TooManyKeys => Severity::Limit,
-            Self::ManyRows { .. } | Self::ManyMembers { .. } | Self::Duplicate(_) => Severity::None,
+            Self::ManyRows { .. } | Self::ManyMembers { .. } | Self::Duplicate(_) | Self::Incomparable { .. } => {
+                Severity::None
+            }
             Self::Failed { .. } | Self::Damaged { .. } => Severity::Fault,
         }
     }
