@@ -20,12 +20,12 @@ eslint() { # file...
 }
 
 tsc() { # argument...
-    npm install --silent --prefix "$tools" typescript@7 @types/node@26 undici@8
+    npm install --silent --prefix "$tools" typescript@7 @types/node@26 http-parser-js@0.5
     "$tools/node_modules/.bin/tsc" "$@"
 }
 
 [ -x "$tools/bin/pip" ] || python3 -m venv "$tools"
-"$tools/bin/pip" install -q --disable-pip-version-check mypy==2.5.0 ruff==0.17.8 httpx==0.29.0 httptools
+"$tools/bin/pip" install -q --disable-pip-version-check mypy==2.5.0 ruff==0.17.8 httpx==0.29.0 httptools redis==8.2.1 psycopg==3.3.11
 check '*.sh .ci/run' shellcheck --external-sources
 check '*.py' "$tools/bin/ruff" check --no-cache --target-version py315
 check '*.py :!tests' "$tools/bin/mypy" --strict --cache-dir "$tools/mypy"

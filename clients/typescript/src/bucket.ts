@@ -8,12 +8,14 @@ import { Outcome, type Session, problem } from "./session.js";
 import { holdConnection, sleep } from "./transport.js";
 import { encode } from "./values.js";
 import * as wire from "./wire.js";
-import type { Body, Place } from "./wire.js";
+import { type Body, type Place, isWhole } from "./wire.js";
 import { BATCH_ITEMS_MAX, Write, type WriteOptions, checkOptions, sendWrite } from "./writes.js";
 
 const PAGE = { limit: BATCH_ITEMS_MAX };
 const WITH_ITEMS = { ...PAGE, values: true, etags: true, document: true };
 const READ = "?etags=true&document=true";
+/** A larger object is read separately, so that it delays no other call. */
+const SHARED_READ = `/get${READ}&value_bytes_max=65536`;
 const LONG_POLL_MS = 10_000;
 /** The pause between the requests of a watch or feed that may not hold a connection. */
 const POLL_PAUSE_MS = 1000;
@@ -48,9 +50,11 @@ export interface ChangesOptions {
 
 /** Reads an object, unless `listed` already contains it. */
 export async function readItem(session: Session, place: Place, key: string, listed?: Body): Promise<Item | null> {
-  if (listed && !listed.too_large && !listed.error) return decodeItem(place, key, listed);
+  if (listed && isWhole(listed)) return decodeItem(place, key, listed);
   try {
-    return decodeItem(place, key, await session.read(place.keyPath(key) + READ, "type"));
+    const shared = listed ? undefined : { target: place.prefix + SHARED_READ, entry: () => wire.nameJson(key) };
+    const raw = await session.send({ method: "GET", target: place.keyPath(key) + READ, expects: "type", shared });
+    return decodeItem(place, key, raw);
   } catch (error) {
     if (error instanceof NotApplied && error.code === "not_found") return null;
     throw error;
@@ -71,9 +75,18 @@ export abstract class Bucket<T extends Item> {
   }
 
   async #read(key: string, listed?: Body): Promise<T | null> {
-    const item = await readItem(this.#session, this.place, key, listed);
+    return this.#checked(await readItem(this.#session, this.place, key, listed));
+  }
+
+  /** The same without a promise, which is faster for many objects. Returns undefined if it takes a request. */
+  #decode(key: string, listed: Body): T | null | undefined {
+    return isWhole(listed) ? this.#checked(decodeItem(this.place, key, listed)) : undefined;
+  }
+
+  #checked(item: Item | null): T | null {
     if (item === null || this.types.includes(item.raw.type)) return item as T | null;
-    throw new NotApplied(`${JSON.stringify(key)} has the type ${item.raw.type}, not ${this.types[0]}`, "wrong_type");
+    const message = `${JSON.stringify(item.key)} has the type ${item.raw.type}, not ${this.types[0]}`;
+    throw new NotApplied(message, "wrong_type");
   }
 
   /** @internal */
@@ -113,10 +126,10 @@ export abstract class Bucket<T extends Item> {
       }
       for (const [at, key] of chunk.entries()) {
         const listed = objects[at];
-        if (atomic && (listed.too_large || listed.error)) {
+        if (atomic && !isWhole(listed)) {
           throw problem(listed.error ?? { code: "too_large", detail: `${JSON.stringify(key)} is too large` });
         }
-        items.push(await this.#read(key, listed));
+        items.push(this.#decode(key, listed) ?? (await this.#read(key, listed)));
       }
     }
     return items;
@@ -135,7 +148,8 @@ export abstract class Bucket<T extends Item> {
   protected async *list(path: string, parameters: Body): AsyncGenerator<T, void> {
     for await (const { objects } of this.#pages(path, { ...WITH_ITEMS, ...parameters })) {
       for (const listed of objects) {
-        const item = await this.#read(wire.toName(listed.key), listed);
+        const key = wire.toName(listed.key);
+        const item = this.#decode(key, listed) ?? (await this.#read(key, listed));
         if (item) yield item;
       }
     }
@@ -246,10 +260,10 @@ export abstract class Bucket<T extends Item> {
       for (const listed of page.objects) {
         const key = wire.toName(listed.key);
         // A separate read could return a value that no longer matches.
-        if (listed.too_large || listed.error) {
+        if (!isWhole(listed)) {
           throw problem(listed.error ?? { code: "too_large", detail: `${JSON.stringify(key)} is too large` });
         }
-        items.push((await this.#read(key, listed)) as T);
+        items.push(this.#decode(key, listed) as T);
       }
       count ??= page.count ?? null;
       after = page.next;

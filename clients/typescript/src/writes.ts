@@ -10,6 +10,7 @@ import type { Body, Place } from "./wire.js";
 
 export const BATCH_ITEMS_MAX = 1000;
 const BATCH_BYTES_MAX = 8 << 20;
+const SHARED_BODY_LENGTH_MAX = 4096;
 const QUERY = "?final=true&document=true";
 const OF_METHOD: Record<string, string> = { POST: "&ignore_absent=true", PUT: "&keep_concurrent=true", DELETE: "" };
 const BATCH_QUERY = QUERY + Object.values(OF_METHOD).join("");
@@ -63,6 +64,8 @@ export class Write {
   /** @internal */
   readonly commutes: boolean;
   /** @internal */
+  readonly isConditional: boolean;
+  /** @internal */
   readonly idempotencyKey?: string;
 
   /** @internal */
@@ -71,8 +74,11 @@ export class Write {
     checkOptions(unknown);
     const { place, method, key, change } = parts;
     const path = place.keyPath(key);
-    if (context && typeof context !== "string" && (context.key !== key || (origins.get(context) ?? path) !== path)) {
-      throw new TypeError(`the context belongs to ${origins.get(context) ?? "another object"}, not to ${path}`);
+    if (context && typeof context !== "string") {
+      const origin = origins.get(context)?.keyPath(context.key);
+      if (context.key !== key || (origin ?? path) !== path) {
+        throw new TypeError(`the context belongs to ${origin ?? "another object"}, not to ${path}`);
+      }
     }
     const conditions = ([] as Condition[]).concat(require ?? [], context === null && method === "PUT" ? missing() : []);
     if (method === null && conditions.length === 0) throw new TypeError("a check needs a condition");
@@ -89,16 +95,19 @@ export class Write {
     this.parts = parts;
     this.path = path;
     this.tag = tags[0];
-    this.commutes = Boolean(parts.commutes) && conditions.length === 0;
+    this.isConditional = conditions.length > 0;
+    this.commutes = Boolean(parts.commutes) && !this.isConditional;
     this.idempotencyKey = checked(idempotencyKey);
   }
 
-  /** @internal */
-  entry(more: Body): string {
-    const own: Body = { key: wire.fromName(this.parts.key), ...more };
-    if (this.tag) own[this.tag[0]] = this.tag[1];
-    if (this.parts.method === "DELETE") own.delete = true;
-    return `${[JSON.stringify(own).slice(0, -1), ...this.members].join(",")}}`;
+  /** @internal Its JSON in a batch. Each member in `more` starts with a comma. */
+  entry(idempotencyKey = this.idempotencyKey, more = ""): string {
+    let json = `{"key":${wire.nameJson(this.parts.key)}${more}`;
+    if (idempotencyKey) json += `,"idempotency_key":${JSON.stringify(idempotencyKey)}`;
+    if (this.tag) json += `,"${this.tag[0]}":${JSON.stringify(this.tag[1])}`;
+    if (this.parts.method === "DELETE") json += ',"delete":true';
+    for (const member of this.members) json += `,${member}`;
+    return `${json}}`;
   }
 
   /** @internal */
@@ -116,9 +125,8 @@ function turnOf(writes: Write[]): Turn {
   );
 }
 
-async function send(session: Session, writes: Write[], request: Request, key = wire.randomId()): Promise<Body> {
-  request.headers = { ...request.headers, "Idempotency-Key": key };
-  request.outcome = new Outcome(key);
+async function send(session: Session, writes: Write[], request: Request, key?: string): Promise<Body> {
+  request.outcome = new Outcome(key, true);
   try {
     return await session.inOrder(turnOf(writes), () => session.send(request));
   } catch (error) {
@@ -128,14 +136,20 @@ async function send(session: Session, writes: Write[], request: Request, key = w
 
 export function sendWrite(session: Session, write: Write, returns = false): Promise<Body> {
   const { path, members, tag, idempotencyKey } = write;
+  const { place } = write.parts;
   const method = String(write.parts.method);
-  const request = {
+  const query = QUERY + OF_METHOD[method];
+  const body = `{${members.join(",")}}`;
+  // A condition may wait for a lock, which would delay the other calls.
+  const isShared = !returns && !write.isConditional && body.length <= SHARED_BODY_LENGTH_MAX;
+  const request: Request = {
     method,
-    target: path + QUERY + OF_METHOD[method] + (returns ? "&return_body=true&etags=true" : ""),
+    target: path + query + (returns ? "&return_body=true&etags=true" : ""),
     expects: returns ? "type" : undefined,
-    body: `{${members.join(",")}}`,
+    body,
     headers: tag && { [tag[0].replaceAll("_", "-")]: tag[1] },
   };
+  if (isShared) request.shared = { target: `${place.prefix}/write${query}`, entry: (key) => write.entry(key) };
   return send(session, [write], request, idempotencyKey);
 }
 
@@ -150,7 +164,7 @@ export async function sendTransaction(
   }
   const entries = writes.map((write) => {
     const { bucketType, bucket } = write.parts.place;
-    return write.entry({ bucket_type: wire.fromName(bucketType), bucket: wire.fromName(bucket) });
+    return write.entry(undefined, `,"bucket_type":${wire.nameJson(bucketType)},"bucket":${wire.nameJson(bucket)}`);
   });
   const target = `${writes[0].parts.place.prefix}/write${BATCH_QUERY}`;
   const body = `{"atomic":true,"writes":[${entries.join(",")}]}`;
@@ -175,19 +189,20 @@ export async function sendBatch(session: Session, writes: Write[]): Promise<void
 
 interface Entry {
   write: Write;
-  idempotencyKey: string;
   json: string;
 }
 
-/** A request names each key only once, so that a retry cannot reorder the writes to a key. */
+/**
+ * A request names each key only once, so that a retry cannot reorder the writes to a key. Its writes can then share an
+ * idempotency key, which the server tracks per object.
+ */
 function chunks(writes: Write[]): Entry[][] {
   const all: Map<string, Entry>[] = [];
   let bucket = "";
   let total = 0;
   for (const write of writes) {
     const { place, key } = write.parts;
-    const idempotencyKey = write.idempotencyKey ?? wire.randomId();
-    const json = write.entry({ idempotency_key: idempotencyKey });
+    const json = write.entry();
     // UTF-8 has at most three bytes for each code unit.
     const size = 3 * json.length;
     const last = all[all.length - 1];
@@ -196,7 +211,7 @@ function chunks(writes: Write[]): Entry[][] {
       bucket = place.prefix;
       total = 0;
     }
-    all[all.length - 1].set(key, { write, idempotencyKey, json });
+    all[all.length - 1].set(key, { write, json });
     total += size;
   }
   return all.map((chunk) => [...chunk.values()]);
@@ -204,14 +219,14 @@ function chunks(writes: Write[]): Entry[][] {
 
 /** Appends the result of each write to `errors`. Returns whether later writes may follow. */
 async function sendChunk(session: Session, entries: Entry[], errors: (OmbakError | null)[]): Promise<boolean> {
-  const outcome = new Outcome();
+  const outcome = new Outcome(undefined, true);
   const results = new Map<number, OmbakError | null>();
   const review = (body: Body) => {
     if (body.results.length !== entries.length) return noResponse("the response lacks the results of some writes");
     let transient: OmbakError | undefined;
     for (const [index, result] of (body.results as Body[]).entries()) {
       const error = result.error ? entries[index].write.explain(problem(result.error)) : null;
-      if (error) outcome.note(error);
+      if (error) outcome.note(error, entries[index].write.idempotencyKey);
       if (error instanceof Unavailable) transient = error;
       else if (results.get(index) !== null) results.set(index, error);
     }
@@ -226,9 +241,9 @@ async function sendChunk(session: Session, entries: Entry[], errors: (OmbakError
     if (!(error instanceof OmbakError)) throw error;
     failure = error.cause instanceof OmbakError ? error.cause : error;
   }
-  for (const [index, { idempotencyKey }] of entries.entries()) {
+  for (const [index, { write }] of entries.entries()) {
     const error = results.has(index) ? results.get(index) : failure;
-    errors.push(error ? outcome.conclude(error, idempotencyKey) : null);
+    errors.push(error ? outcome.conclude(error, write.idempotencyKey) : null);
   }
   return failure === null;
 }

@@ -1,6 +1,5 @@
 """Sends writes: alone, as a transaction or as a batch."""
 
-import os
 import re
 from collections.abc import Sequence
 from typing import Any
@@ -8,10 +7,10 @@ from typing import Any
 from . import _wire as wire
 from ._conditions import Condition, missing
 from ._drivers import Steps
-from ._errors import BatchError, ConditionFailed, NotApplied, OmbakError, Unavailable
+from ._errors import BatchError, ConditionFailed, NotApplied, OmbakError, Unavailable, no_response
 from ._items import Item
 from ._order import Turn
-from ._session import Outcome, Request, Session, no_response, problem
+from ._session import Outcome, Request, Session, problem
 from ._wire import Json, Place
 
 Context = Item[Any] | str | None
@@ -20,6 +19,7 @@ Require = Condition | Sequence[Condition] | None
 UNREAD: Any = ...
 BATCH_ITEMS_MAX = 1000
 _BATCH_BYTES_MAX = 8 << 20
+_SHARED_BODY_LENGTH_MAX = 4096
 _QUERY = "?final=true&document=true"
 _OF_METHOD = {"POST": "&ignore_absent=true", "PUT": "&keep_concurrent=true", "DELETE": ""}
 _BATCH_QUERY = _QUERY + "".join(_OF_METHOD.values())
@@ -36,10 +36,12 @@ class Write[T]:
         self._key = key
         self._idempotency_key = _checked(idempotency_key)
         self._members = [change] if change else []
-        if isinstance(context, Item) and (context._place, context.key) != (place, key):
-            raise ValueError(f"the context belongs to {context.key!r} in {context._place.bucket!r}")
-        if isinstance(context, Item | str):
-            self._members.append('"context":' + wire.dump(context.context if isinstance(context, Item) else context))
+        if isinstance(context, Item):
+            if (context._place, context.key) != (place, key):
+                raise ValueError(f"the context belongs to {context.key!r} in {context._place.bucket!r}")
+            context = context.context
+        if isinstance(context, str):
+            self._members.append('"context":' + wire.dump_text(context))
         conditions = [require] if isinstance(require, Condition) else list(require or ())
         if context is None and method == "PUT":
             conditions.append(missing())
@@ -50,14 +52,21 @@ class Write[T]:
         self._tags = {condition._tag for condition in conditions if condition._tag}
         if len(self._tags) > 1:
             raise ValueError("a write takes only one of exists(), missing() and unchanged()")
+        self._is_conditional = bool(conditions)
         self._commutes = commutes and not conditions
         self._advice = ""
         """Explains a failed condition that the library has added."""
 
-    def _entry(self, **more: Any) -> str:
-        deletion = {"delete": True} if self._method == "DELETE" else {}
-        own = wire.dump({"key": wire.from_name(self._key), **dict(self._tags), **deletion, **more})
-        return ",".join([own[:-1], *self._members]) + "}"
+    def _entry(self, idempotency_key: str | None, more: str = "") -> str:
+        """Its JSON in a batch. Each member in `more` starts with a comma."""
+        json = f'{{"key":{wire.dump_name(self._key)}{more}'
+        if idempotency_key:
+            json += f',"idempotency_key":{wire.dump_text(idempotency_key)}'
+        for name, tag in self._tags:
+            json += f',"{name}":{wire.dump_text(tag)}'
+        if self._method == "DELETE":
+            json += ',"delete":true'
+        return ",".join([json, *self._members]) + "}"
 
     def _explain(self, error: OmbakError) -> OmbakError:
         if self._advice and isinstance(error, ConditionFailed):
@@ -71,17 +80,12 @@ def _checked(idempotency_key: str | None) -> str | None:
     return idempotency_key
 
 
-def _random_key() -> str:
-    return os.urandom(16).hex()
-
-
 def _turn(writes: Sequence[Write[Any]]) -> Turn:
     return Turn([(write._place.prefix, write._key) for write in writes], all(write._commutes for write in writes))
 
 
 def _send(session: Session, writes: Sequence[Write[Any]], request: Request, key: str | None) -> Steps[Json]:
-    request.outcome = Outcome(key or _random_key())
-    request.headers += f"Idempotency-Key: {request.outcome.idempotency_key}\r\n"
+    request.outcome = Outcome(key, is_keyed=True)
     try:
         return (yield from session.in_order(_turn(writes), session.send(request)))
     except ConditionFailed as error:
@@ -94,6 +98,9 @@ def send_write(session: Session, write: Write[Any], returns: bool = False) -> St
     headers = "".join([f"{name.replace('_', '-')}: {tag}\r\n" for name, tag in write._tags])
     body = "{" + ",".join(write._members) + "}"
     request = Request(method, write._place.key_path(write._key) + query, "type" if returns else None, body, headers)
+    # A condition may wait for a lock, which would delay the other calls.
+    if not returns and not write._is_conditional and len(body) <= _SHARED_BODY_LENGTH_MAX:
+        request.shared = f"{write._place.prefix}/write{query}", write._entry
     return _send(session, [write], request, write._idempotency_key)
 
 
@@ -102,10 +109,7 @@ def send_transaction(session: Session, writes: Sequence[Write[Any]], idempotency
         return
     if any(write._idempotency_key for write in writes):
         raise ValueError("pass the idempotency key to the transaction, not to its writes")
-    entries = [
-        write._entry(bucket_type=wire.from_name(write._place.bucket_type), bucket=wire.from_name(write._place.bucket))
-        for write in writes
-    ]
+    entries = [write._entry(None, write._place.members) for write in writes]
     body = f'{{"atomic":true,"writes":[{",".join(entries)}]}}'
     request = Request("POST", f"{writes[0]._place.prefix}/write{_BATCH_QUERY}", "results", body)
     yield from _send(session, writes, request, _checked(idempotency_key))
@@ -127,33 +131,35 @@ def _send_chunks(session: Session, writes: Sequence[Write[Any]]) -> Steps[None]:
         raise BatchError(f"{len(failed)} of {len(writes)} writes have failed, the first with: {failed[0]}", errors)
 
 
-_Entry = tuple[Write[Any], str, str]
-"""A write, its idempotency key and its JSON."""
+_Entry = tuple[Write[Any], str]
+"""A write and its JSON."""
 
 
 def _chunks(writes: Sequence[Write[Any]]) -> list[list[_Entry]]:
-    """A request names each key only once, so that a retry cannot reorder the writes to a key."""
+    """A request names each key only once, so that a retry cannot reorder the writes to a key.
+
+    Its writes can then share an idempotency key, which the server tracks per object.
+    """
     chunks: list[dict[str, _Entry]] = []
     bucket = None
     total = 0
     for write in writes:
-        key = write._idempotency_key or _random_key()
-        json = write._entry(idempotency_key=key)
+        json = write._entry(write._idempotency_key)
         size = len(json) if json.isascii() else len(json.encode())
         is_full = bucket != write._place.prefix or len(chunks[-1]) == BATCH_ITEMS_MAX or total + size > _BATCH_BYTES_MAX
         if is_full or write._key in chunks[-1]:
             chunks.append({})
             bucket = write._place.prefix
             total = 0
-        chunks[-1][write._key] = write, key, json
+        chunks[-1][write._key] = write, json
         total += size
     return [list(chunk.values()) for chunk in chunks]
 
 
 def _send_chunk(session: Session, entries: list[_Entry], errors: list[OmbakError | None]) -> Steps[bool]:
     """Appends the result of each write to `errors`. Returns whether later writes may follow."""
-    writes, keys, texts = zip(*entries, strict=True)
-    outcome = Outcome()
+    writes, texts = zip(*entries, strict=True)
+    outcome = Outcome(is_keyed=True)
     results: dict[int, OmbakError | None] = {}
 
     def review(body: Json) -> OmbakError | None:
@@ -163,7 +169,7 @@ def _send_chunk(session: Session, entries: list[_Entry], errors: list[OmbakError
         for index, result in enumerate(body["results"]):
             error = writes[index]._explain(problem(result["error"])) if "error" in result else None
             if error:
-                outcome.note(error)
+                outcome.note(error, writes[index]._idempotency_key)
             if isinstance(error, Unavailable):
                 transient = error
             elif index not in results or results[index]:
@@ -177,7 +183,7 @@ def _send_chunk(session: Session, entries: list[_Entry], errors: list[OmbakError
         yield from session.send(Request("POST", target, "results", body, outcome=outcome, review=review))
     except OmbakError as error:
         failure = error.__cause__ if isinstance(error.__cause__, OmbakError) else error
-    for index, key in enumerate(keys):
+    for index, write in enumerate(writes):
         result = results.get(index, failure)
-        errors.append(result and outcome.conclude(result, key))
+        errors.append(result and outcome.conclude(result, write._idempotency_key))
     return failure is None
