@@ -187,7 +187,6 @@ case $1 in
         benches/compare.sh -P -i pbc,v1 -n 1 -s 1 -k 100 map-8 {query,indexed}-16
         benches/compare.sh -a -w 1 -n 1 -s 1 -k 100 -i v1,async,node transaction-1
         benches/compare.sh -a -w 0 -n 1 -s 1 -k 100 -i http,python fetch-map-16
-        TTL=1s benches/soak.sh 2 1
         TRAINING_KEYS=100 deploy/pgo/train.sh target/training
         ROUNDS=1 KEYS=100 benches/untrained.sh "$OMBAK" "$OMBAK"
         benches/chart.py | cmp - docs/reference/performance.svg
@@ -199,6 +198,8 @@ case $1 in
     # because its generic code is compiled without optimization. The other security steps use PBKDF2.
     security) OMBAK_PASSWORD_HASH=argon2id tests/suites/security/run.sh ;;
     transcripts | compat | http | metrics | prometheus | grpc | pbc | console | search | libraries) "tests/suites/$1/run.sh" ;;
+    # Without short-lived idempotency keys, the writes would exceed this limit many times.
+    soak) OMBAK_IDEMPOTENCY_KEYS_MAX=1000 TTL=1s CALLERS=16 benches/soak.sh 15 5 ;;
     # tests/long.sh makes all runs.
     openapi) SEED=1 EXAMPLES=10 tests/suites/openapi/run.sh maps ;;
     generated-clients) tests/suites/openapi/clients.sh ;;

@@ -18,7 +18,7 @@ use crate::domain::quorum::Level;
 use crate::domain::refusal::FinalRefusal;
 use crate::store::used_keys::{Attempt, KeyLimits, KeyedWrite, Reserved};
 use crate::store::{Demand, Store};
-use crate::support::receipt::Receipt;
+use crate::support::receipt::{Receipt, StoreError};
 use crate::support::telemetry::health::Notice;
 use crate::support::telemetry::task::{self, AbortOnDropHandle};
 
@@ -119,11 +119,14 @@ impl Inner {
         let _entered = self.store.fence().enter()?;
         let _sync = self.sync_on_write(props, guarantees.sync_on_write, receipt);
         let deadline_s = guarantees.idempotency_key.as_ref().and_then(|key| key.deadline_s);
-        match self.store.used_keys().reserve(write, self.options.key_limits, demand, receipt).await? {
-            // The clock is read after the lookup, so a key that was forgotten meanwhile cannot pass as new.
-            Reserved::Free(_) if deadline_s.is_some_and(|it| self.clock.wall().as_secs() > it.into()) => {
-                Err(EngineError::KeyExpired)
-            }
+        let reserved = self.store.used_keys().reserve(write, self.options.key_limits, demand, receipt).await;
+        // The clock is read after the lookup, so a key that was forgotten meanwhile cannot pass as new.
+        if matches!(reserved, Ok(Reserved::Free(_)) | Err(StoreError::TooManyKeys))
+            && deadline_s.is_some_and(|deadline_s| self.clock.wall().as_secs() > deadline_s.into())
+        {
+            return Err(EngineError::KeyExpired);
+        }
+        match reserved? {
             Reserved::Free(attempt) => Ok(Once::First { attempt, _lock }),
             Reserved::Used(fingerprint) if fingerprint == write.fingerprint => {
                 receipt.note_replayed();

@@ -112,6 +112,7 @@ export class Ombak {
   async search(index: string, query = "*:*", options: SearchOptions = {}): Promise<SearchPage> {
     const { words, sort, start, limit = 100, facets, consistent, solr, ...unknown } = options;
     checkOptions(unknown);
+    if (typeof query !== "string") throw new TypeError('the options follow the query, as in search(index, "*:*", { words })');
     const parameters = wire.query({ q: query, words, sort, start, limit, facet: facets, consistent, solr });
     const page = await this.#session.read(
       `${wire.path("search", index)}${parameters}&values=true&etags=true&document=true`,

@@ -260,8 +260,9 @@ export class Session {
       const message = `${url}: ${(cause as Error).message}`;
       throw cause instanceof NotSent ? new Unavailable(message, "unreachable", { cause }) : noResponse(message, cause);
     }
+    // A proxy's own page may have another clock.
+    if (response.status === 204 || response.contentType.includes("json")) clock.read(response.date, deadline);
     const result = resultOf(url, request, response);
-    clock.read(response.date, deadline);
     const error = request.review?.(result);
     if (error) throw error;
     return result;

@@ -45,15 +45,18 @@ impl Field {
         let has_suffix = |part: &str| FieldKind::ALL.iter().any(|kind| part.ends_with(kind.suffix()));
         let advice = if name.split('.').any(has_suffix) {
             "omit suffixes such as _register"
-        } else if name.starts_with(['-', '+']) || lowercase.ends_with(" desc") || lowercase.ends_with(" asc") {
+        } else if name.starts_with(['-', '+']) || matches!(lowercase.rsplit_once([' ', ':']), Some((_, "asc" | "desc")))
+        {
             "use `reverse` for the direction of a query"
+        } else if name.contains(',') {
+            "give each field as a string of its own"
         } else if name.is_empty() {
             "the name is empty"
         } else {
             return Ok(());
         };
         let name = quoted(name.as_bytes());
-        Err(format!("{advice}. If the field really has this name, write it as a list: [\"{name}\"]"))
+        Err(format!("{advice}. If the field really has this name, replace \"{name}\" with [\"{name}\"]"))
     }
 
     /// Whether a change at this path, or inside it, can change the field's value.
@@ -127,9 +130,9 @@ impl Definitions {
         let values: BTreeMap<String, serde_json::Value> = serde_json::from_str(json)
             .map_err(|_| r#"must be an object such as {"email": {"fields": ["email"]}}"#.to_owned())?;
         let definition = |(name, value): (String, serde_json::Value)| {
-            let refusal = |reason: &str| format!("the index `{}` is invalid: {reason}", quoted(name.as_bytes()));
+            let refusal = |reason: &str| format!("in the index `{}`, {reason}", quoted(name.as_bytes()));
             if !value["fields"].is_array() {
-                return Err(refusal(r#"it needs a list of fields, as in {"fields": ["email"]}"#));
+                return Err(refusal(r#"`fields` must be a list, as in {"fields": ["email"]}"#));
             }
             let definition = serde_json::from_value(value).map_err(|error| refusal(&error.to_string()))?;
             Ok((name, definition))
@@ -142,6 +145,8 @@ impl Definitions {
             let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"_-".contains(&byte);
             let reason = if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_allowed) {
                 format!("needs a name of up to {NAME_BYTES_MAX} lowercase letters, digits, _ and -")
+            } else if name.ends_with("_bin") || name.ends_with("_int") {
+                "must not end in _bin or _int: Riak clients add these suffixes in their queries".to_owned()
             } else if !(1..=FIELDS_MAX).contains(&fields.0.len()) {
                 format!("needs 1 to {FIELDS_MAX} fields")
             } else if fields.0.iter().enumerate().any(|(at, field)| fields.0[..at].contains(field)) {

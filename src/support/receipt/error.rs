@@ -145,7 +145,7 @@ pub enum StoreError {
     Duplicate(Box<Duplicate>),
     #[error(
         "nothing was written, because the index on {fields} is limited to {members_max} members of a map's sets and \
-         lists"
+         lists, counting their combinations too"
     )]
     ManyMembers { fields: Box<str>, members_max: usize },
     #[error(

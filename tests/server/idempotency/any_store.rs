@@ -241,6 +241,7 @@ fn a_key_with_a_near_deadline_ignores_the_limit_and_is_refused_afterwards() {
     assert_eq!([&near, &near].map(|name| increment(&server, name)), [1, 1]);
     assert_eq!(status(&server, "POST", &key("counters", "k"), &distant, "1"), 503);
     assert_eq!(server.metric("ombak_idempotency_keys"), 0.0);
+    assert_eq!(status(&server, "POST", &key("counters", "k"), &past, "1"), 409);
     server.expect_warning("idempotency_keys_max");
 
     let server = Server::start();

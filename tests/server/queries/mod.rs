@@ -89,6 +89,8 @@ fn a_wrong_query_or_declaration_is_refused_with_its_reason() {
         (json!({ "where": [{ "field": "a_map.n_counter", "equals": 1 }] }), "omit suffixes"),
         (json!({ "sort": ["-n"] }), "use `reverse`"),
         (json!({ "sort": ["n DESC"] }), "use `reverse`"),
+        (json!({ "sort": ["n:desc"] }), "use `reverse`"),
+        (json!({ "sort": ["n,o"] }), "of its own"),
         (json!({ "sort": [""] }), "is empty"),
         (json!({ "limit": 0 }), "between 1 and 1000"),
         (json!({ "after": "x" }), "earlier response"),
@@ -102,7 +104,8 @@ fn a_wrong_query_or_declaration_is_refused_with_its_reason() {
     for (declared, reason) in [
         (many, "limited to 16 indexes"),
         (json!({ "A": { "fields": ["n"] } }), "lowercase"),
-        (json!({ "a": ["n"] }), "`a` is invalid: it needs a list of fields"),
+        (json!({ "a": ["n"] }), "index `a`, `fields` must be a list"),
+        (json!({ "n_int": { "fields": ["n"] } }), "must not end in"),
         (json!({ "a": { "fields": ["n_register"], "unique": true } }), "omit suffixes"),
         (json!({ "a": { "fields": ["o"], "unique": true } }), "has an object"),
         (json!({ "a": { "fields": [] } }), "1 to 8 fields"),
@@ -138,6 +141,8 @@ fn a_write_or_transaction_that_repeats_a_unique_value_changes_nothing() {
         let (path, body) = (key("maps", "c") + "?document=true", json!({ "update": { "address": address } }));
         assert_eq!(client.refused("POST", &path, body), "409 wrong_type");
     }
+    let nested = r#"{"update":{"address_map":{"update":{"n_counter":1}}}}"#;
+    assert_eq!(client.text("POST", "/types/maps/buckets/b/datatypes/c", nested).0, 409);
     let path = format!("{BUCKET}/write?document=true");
     let assign = |pairs: [(&str, &str); 2]| json!({ "atomic": true, "writes": pairs.map(|(key, address)| json!({ "key": key, "update": { "address": address } })) });
     assert_eq!(client.refused("POST", &path, assign([("c", "z"), ("d", "z")])), "409 duplicate");

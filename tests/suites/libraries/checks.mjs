@@ -386,6 +386,9 @@ const checks = {
     equal([keys(first), first.count, keys(rest), rest.next], [["5", "3"], 3, ["1"], null]);
     equal((await all(maps.keys({ reverse: true })))[0], "5");
     await failure(TypeError, () => maps.query(exists()), "field()");
+    await failure(TypeError, () => maps.delete("5", { require: false }), "only conditions");
+    await failure(TypeError, () => db.search("index", { words: "tea" }), "follow the query");
+    equal(keys(await maps.query(odd, { sort: [["in", "n"]] })), ["5", "3", "1"]);
     const live = maps.liveQuery(odd, { sort: "in.n", reverse: true, limit: 2 });
     const { value } = await live.next();
     equal([keys(value), value.caughtUp], [["1", "3"], true]);

@@ -15,7 +15,7 @@ import pydantic
 import pytest
 from hypothesis import HealthCheck, assume, given, seed, settings
 from hypothesis import strategies as st
-from ombak import Ombak, add, increment, now, to_json
+from ombak import Ombak, add, field, increment, now, to_json
 from servers import ROOT, run
 from tagged import strict, tag, untag
 
@@ -167,3 +167,12 @@ def test_bashos_client_shares_strings_counters_and_sets(server):
     run("node", "bridge.mjs", server.url, input=line)
     assert run(os.environ["CLIENT_PYTHON"], "-c", RIAK, str(server.ports["Riak clients"])) == "Ann 80571 3 a b\n" * 2
     assert list(maps.items()) == [{"name": "Bob", "home": {"zip": "80571"}, "n": 4, "tags": {"a", "b"}}] * 2
+
+
+def test_what_is_not_a_condition_never_counts_as_none(server):
+    maps = Ombak(server.url).maps("guarded")
+    maps.put("k", {"state": "closed", "in": {"n": 1}})
+    for attempt in (lambda: field("state") == "open", lambda: maps.delete("k", require=False), lambda: maps.query(0)):
+        with pytest.raises(TypeError, match="condition"):
+            attempt()
+    assert [item.key for item in maps.query(sort=[["in", "n"]]).items] == ["k"]

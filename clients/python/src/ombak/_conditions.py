@@ -1,8 +1,8 @@
 """Conditions for the `require` argument of a write."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NoReturn
 
 from ._items import Item
 from ._values import encode, encode_name
@@ -20,6 +20,14 @@ class Condition:
         raise TypeError("`and`, `or` and `not` do not combine conditions: pass a list, which requires them all")
 
 
+def as_list(given: Condition | Iterable[Condition] | None) -> list[Condition]:
+    """Refuses anything else. A False that counted as no condition would make a write unconditional."""
+    conditions = [] if given is None else list(given) if isinstance(given, Iterable) else [given]
+    if not all(isinstance(condition, Condition) for condition in conditions):
+        raise TypeError("pass a condition, such as field('n').equals(1), or a list of conditions")
+    return conditions
+
+
 def _comparison(name: str) -> Callable[[Field, Any], Condition]:
     return lambda field, operand: Condition(f'{{{field._json}"{name}":{encode(operand)}}}')
 
@@ -27,6 +35,11 @@ def _comparison(name: str) -> Callable[[Field, Any], Condition]:
 class Field:
     def __init__(self, path: tuple[str, ...]) -> None:
         self._json = f'"field":[{",".join(map(encode_name, path))}],' if path else ""
+
+    def __eq__(self, other: object) -> NoReturn:
+        raise TypeError("`==` and `!=` do not make a condition: use equals() or not_equals()")
+
+    __hash__ = object.__hash__
 
     equals = _comparison("equals")
     not_equals = _comparison("not_equals")

@@ -6,7 +6,7 @@ from typing import Any
 
 from . import _wire as wire
 from ._bucket import POLL_SECONDS, Bucket
-from ._conditions import Condition
+from ._conditions import as_list
 from ._drivers import Async, Blocking, Emit, Steps, Stream, iterator, operation
 from ._errors import NotApplied, Unavailable
 from ._items import Item
@@ -31,8 +31,8 @@ class Page[T: Item[Any]]:
 
 
 def _members(where: Require, sort: Sort, reverse: bool) -> str:
-    conditions = [where] if isinstance(where, Condition) else list(where or ())
-    if not all(isinstance(condition, Condition) and condition._json for condition in conditions):
+    conditions = as_list(where)
+    if not all(condition._json for condition in conditions):
         raise TypeError("a query takes only conditions that field() has made")
     checks = ",".join(condition._json for condition in conditions)
     fields = ",".join(encode_name(name) if isinstance(name, str) else f"[{','.join(map(encode_name, name))}]"

@@ -236,8 +236,10 @@ class Session:
             raise Unavailable(f"{server.url}: {cause}", "unreachable") from cause
         except OSError as cause:
             raise no_response(f"{server.url}: {cause!r}") from cause
+        if response.status == 204 or b"json" in response.headers.get(b"content-type", b""):
+            # A proxy's own page may have another clock.
+            server.clock.read(response.headers.get(b"date"), deadline)
         result = _result(server.url, request, response)
-        server.clock.read(response.headers.get(b"date"), deadline)
         if request.review and (error := request.review(result)):
             raise error
         return result

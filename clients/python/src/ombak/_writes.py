@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from . import _wire as wire
-from ._conditions import Condition, missing
+from ._conditions import Condition, as_list, missing
 from ._drivers import Steps
 from ._errors import BatchError, ConditionFailed, NotApplied, OmbakError, Unavailable, no_response
 from ._items import Item
@@ -42,7 +42,7 @@ class Write[T]:
             context = context.context
         if isinstance(context, str):
             self._members.append('"context":' + wire.dump_text(context))
-        conditions = [require] if isinstance(require, Condition) else list(require or ())
+        conditions = as_list(require)
         if context is None and method == "PUT":
             conditions.append(missing())
         if method is None and not conditions:

@@ -308,6 +308,7 @@ fn engine(error: &EngineError) -> (StatusCode, String) {
         }
         EngineError::NoSuchType => (StatusCode::NOT_FOUND, "Unknown bucket type\n".into()),
         EngineError::Timeout => (StatusCode::SERVICE_UNAVAILABLE, TIMED_OUT.into()),
+        EngineError::Store(StoreError::Incomparable { .. }) => (StatusCode::CONFLICT, format!("{error}\n")),
         EngineError::Store(error) => store(error),
         EngineError::ConsistentUnavailable => other(StatusCode::INTERNAL_SERVER_ERROR, "unavailable".into()),
         EngineError::DataTypeMismatch { .. }
