@@ -11,6 +11,10 @@ export * from "./index.js";
 const IDLE_CONNECTIONS_MAX = 100;
 /** A proxy may drop a connection that is idle for longer, just when it is used again. */
 const IDLE_MS_MAX = 4000;
+/** A larger body waits for the server's consent, because Node discards a refusal that arrives while it writes. */
+const UNASKED_BODY_BYTES_MAX = 1 << 20;
+/** Some proxies never send that consent. */
+const CONSENT_MS = 1000;
 /** All connections share it, because each handles its data at once. */
 const buffer = Buffer.allocUnsafe(1 << 16);
 const idle = new Map<string, Connection[]>();
@@ -33,6 +37,7 @@ class Connection {
   #isConnected = false;
   #usedAt = 0;
   #chunks: Buffer[] = [];
+  #unsentBody = "";
   /** Ends the current request. */
   #settle?: (result: HttpResponse | Error) => void;
 
@@ -70,8 +75,12 @@ class Connection {
   exchange({ target, method, headers, body = "", timeoutMs, signal }: HttpRequest): Promise<HttpResponse> {
     let head = `${method} ${this.#prefix}${target} HTTP/1.1\r\nHost: ${this.#host}\r\n`;
     for (const name of Object.keys(headers)) head += `${name}: ${headers[name]}\r\n`;
-    if (body) head += `Content-Length: ${Buffer.byteLength(body)}\r\n`;
-    this.#socket.write(`${head}\r\n${body}`);
+    const length = Buffer.byteLength(body);
+    if (body) head += `Content-Length: ${length}\r\n`;
+    const asks = length > UNASKED_BODY_BYTES_MAX;
+    this.#unsentBody = asks ? body : "";
+    this.#socket.write(asks ? `${head}Expect: 100-continue\r\n\r\n` : `${head}\r\n${body}`);
+    const consent = asks ? setTimeout(() => this.#sendBody(), CONSENT_MS) : undefined;
     return new Promise((resolve, reject) => {
       const timeOut = () => this.#fail(new Error("the server did not respond in time"));
       const timer = setTimeout(timeOut, timeoutMs);
@@ -79,10 +88,16 @@ class Connection {
       this.#settle = (result) => {
         this.#settle = undefined;
         clearTimeout(timer);
+        clearTimeout(consent);
         forget();
         return result instanceof Error ? reject(result) : resolve(result);
       };
     });
+  }
+
+  #sendBody(): void {
+    if (this.#unsentBody) this.#socket.write(this.#unsentBody);
+    this.#unsentBody = "";
   }
 
   #receive(length: number): void {
@@ -91,12 +106,12 @@ class Connection {
   }
 
   #complete(head: Head): void {
-    if (head.statusCode < 200) return;
+    if (head.statusCode < 200) return this.#sendBody();
     const text = (this.#chunks.length === 1 ? this.#chunks[0] : Buffer.concat(this.#chunks)).toString();
     this.#chunks = [];
     this.#usedAt = performance.now();
     // A server that refuses a large body responds before it has read the body.
-    const isReusable = this.#settle && head.shouldKeepAlive && this.#socket.writableLength === 0;
+    const isReusable = this.#settle && head.shouldKeepAlive && !this.#unsentBody && this.#socket.writableLength === 0;
     if (isReusable && this.pool.length < IDLE_CONNECTIONS_MAX) this.pool.push(this);
     else this.#socket.destroy();
     this.#settle?.({
