@@ -234,6 +234,15 @@ fn a_large_batch_keeps_the_order_of_its_results_and_of_the_writes_to_a_key() {
 }
 
 #[test]
+fn a_put_or_delete_of_a_batch_can_be_repeated_alone() {
+    let server = Server::start();
+    let writes = r#"{"writes":[{"key":"a","value":{"n_counter":1}},{"key":"b","delete":true}]}"#;
+    assert_eq!(status(&server, "POST", "/v1/types/maps/buckets/b/write?ignore_absent=true", "k", writes), 200);
+    assert_eq!(status(&server, "PUT", &key("maps", "a"), "k", r#"{"value":{"n_counter":1}}"#), 204);
+    assert_eq!(status(&server, "DELETE", &key("maps", "b"), "k", ""), 204);
+}
+
+#[test]
 fn a_key_with_a_near_deadline_ignores_the_limit_and_is_refused_afterwards() {
     let mut server = Server::start_with(&[("OMBAK_IDEMPOTENCY_KEYS_MAX", "0")]);
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();

@@ -116,6 +116,8 @@ impl Write {
         }
         let parser = Parser { dialect: Dialect::Web, terms_max: TERMS_MAX, map_depth_max: service.map_depth_max };
         let replaces_value = matches!(self, Self::Replace(..));
+        // Only an update takes this parameter by itself. A write of a batch must be repeatable alone with the same key.
+        guarantees.ignores_absent &= matches!(self, Self::Update(..));
         let mut expires_at = None;
         let (action, conditions) = decode_aside(body.len(), || {
             Ok::<_, Problem>(match self {
