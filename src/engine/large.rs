@@ -8,12 +8,11 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task;
 use tokio::time::timeout;
 
 use super::error::EngineError;
 use crate::domain::metadata::ELEMENTS_MAX_DEFAULT;
-use crate::support::telemetry::task::has_workers;
+use crate::support::telemetry::task::{block_in_place, has_workers};
 
 /// An update that names more members and fields than this is large. It takes some milliseconds.
 pub(crate) const LARGE_ELEMENTS_MIN: usize = 4096;
@@ -113,13 +112,13 @@ impl Turn {
         if self.0.is_none() || !has_workers() {
             return write.await;
         }
-        task::block_in_place(|| Handle::current().block_on(write))
+        block_in_place(|| Handle::current().block_on(write))
     }
 }
 
 /// Decodes a request of this size. Before a large one, the runtime moves the thread's other tasks to another thread.
 pub(crate) fn decode_aside<T>(size_bytes: usize, decode: impl FnOnce() -> T) -> T {
-    if size_bytes > LARGE_BYTES_MIN && has_workers() { task::block_in_place(decode) } else { decode() }
+    if size_bytes > LARGE_BYTES_MIN { block_in_place(decode) } else { decode() }
 }
 
 #[cfg(test)]

@@ -125,7 +125,7 @@ impl Leaf {
     /// Appends the value as JSON.
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
         let (head, text, tail) = match self {
-            Self::String(text) => ("", lossy_text(text), ""),
+            Self::String(text) => ("", String::from_utf8_lossy(text), ""),
             Self::Time(text) => (r#"{"$time":"#, String::from_utf8_lossy(text), "}"),
             Self::Bytes(bytes) => (r#"{"$bytes":"#, BASE64_STANDARD.encode(bytes).into(), "}"),
             _ => return out.extend_from_slice(self.content()),
@@ -135,11 +135,6 @@ impl Leaf {
         _ = serde_json::to_writer(&mut *out, &text);
         out.extend_from_slice(tail.as_bytes());
     }
-}
-
-/// Like [`String::from_utf8_lossy`], but several times as fast for valid text.
-fn lossy_text(bytes: &[u8]) -> Cow<'_, str> {
-    str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::from)
 }
 
 /// The list that a register holds, if its text is compact JSON. Without a tag, the keys of its objects are not escaped.
