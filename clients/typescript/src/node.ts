@@ -117,7 +117,7 @@ class Connection {
     this.#settle?.({
       status: head.statusCode,
       contentType: header(head, "content-type") ?? "",
-      date: header(head, "date"),
+      time: header(head, "ombak-time"),
       isReplayed: header(head, "idempotent-replayed") !== null,
       text,
     });

@@ -79,8 +79,6 @@ function resultOf(url: string, { expects }: Request, response: HttpResponse): Bo
 /** What the attempts of one write have shown so far. */
 export class Outcome {
   #isUncertain = false;
-  /** The source of a generated key. */
-  #clock?: ServerClock;
 
   /** If the write is keyed and has no key, it gets one when it is first sent. */
   constructor(
@@ -89,15 +87,14 @@ export class Outcome {
   ) {}
 
   key(clock: ServerClock): string {
-    return (this.idempotencyKey ??= (this.#clock = clock).newKey());
+    return (this.idempotencyKey ??= clock.newKey());
+  }
+
+  note(error: OmbakError): void {
+    this.#isUncertain ||= error.outcome === "unknown";
   }
 
   /** `idempotencyKey` is that of a batch's write, if it has its own. */
-  note(error: OmbakError, idempotencyKey?: string): void {
-    this.#isUncertain ||= error.outcome === "unknown";
-    if (!idempotencyKey && error.code === "idempotency_key_expired") this.#clock?.distrust();
-  }
-
   conclude(error: OmbakError, idempotencyKey = this.idempotencyKey): OmbakError {
     const isKnown = !this.#isUncertain || error.outcome === "refused" || !(error instanceof NotApplied);
     return isKnown ? error : new OutcomeUnknown(error, idempotencyKey);
@@ -260,8 +257,7 @@ export class Session {
       const message = `${url}: ${(cause as Error).message}`;
       throw cause instanceof NotSent ? new Unavailable(message, "unreachable", { cause }) : noResponse(message, cause);
     }
-    // A proxy's own page may have another clock.
-    if (response.status === 204 || response.contentType.includes("json")) clock.read(response.date, deadline);
+    clock.read(Number(response.time), deadline);
     const result = resultOf(url, request, response);
     const error = request.review?.(result);
     if (error) throw error;

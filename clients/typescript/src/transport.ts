@@ -16,7 +16,7 @@ export interface HttpRequest {
 export interface HttpResponse {
   status: number;
   contentType: string;
-  date: string | null;
+  time: string | null;
   isReplayed: boolean;
   text: string;
   stream?: ReadableStream<Uint8Array> | null;
@@ -72,7 +72,7 @@ export function withFetch(send: typeof fetch = (...given) => fetch(...given)): T
       return {
         status: response.status,
         contentType: response.headers.get("Content-Type") ?? "",
-        date: response.headers.get("Date"),
+        time: response.headers.get("Ombak-Time"),
         isReplayed: response.headers.has("Idempotent-Replayed"),
         text: stream ? "" : await response.text(),
         stream,

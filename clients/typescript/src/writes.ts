@@ -226,7 +226,7 @@ async function sendChunk(session: Session, entries: Entry[], errors: (OmbakError
     let transient: OmbakError | undefined;
     for (const [index, result] of (body.results as Body[]).entries()) {
       const error = result.error ? entries[index].write.explain(problem(result.error)) : null;
-      if (error) outcome.note(error, entries[index].write.idempotencyKey);
+      if (error) outcome.note(error);
       if (error instanceof Unavailable) transient = error;
       else if (results.get(index) !== null) results.set(index, error);
     }

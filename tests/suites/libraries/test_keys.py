@@ -4,8 +4,9 @@ import json
 import re
 import sys
 import threading
-from email.utils import formatdate
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.request import urlopen
 
 import pytest
 from ombak import Ombak
@@ -46,7 +47,7 @@ for (const [step, argument] of JSON.parse(process.argv[1])) {
 UPDATE = ["update", None]
 # The time of the fake servers, which differs from the client's by decades.
 DATE = 1_000_000_000
-LIFETIME = 2 + 10 + 100 + 60
+LIFETIME = 1 + 10 + 100 + 60
 
 
 @pytest.fixture(params=["python", "typescript"])
@@ -68,17 +69,16 @@ class Handler(BaseHTTPRequestHandler):
         if isinstance(reply, dict):
             self.respond(reply["status"], json.dumps(reply | {"detail": "refused"}))
         else:
-            date = formatdate(reply, usegmt=True) if isinstance(reply, int) else reply
-            self.respond(*((200, '{"results": [{}]}') if "/write" in self.path else (204, "")), date)
+            self.respond(*((200, '{"results": [{}]}') if "/write" in self.path else (204, "")), reply)
 
     def respond(self, status, body, date=None):
         head = f"HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Type: application/problem+json\r\n"
-        head += f"Date: {date}\r\n" if date else ""
+        head += "Date: Thu, 01 Jan 1998 00:00:00 GMT\r\n" + (f"Ombak-Time: {date}\r\n" if date else "")
         self.wfile.write(f"{head}Content-Length: {len(body)}\r\n\r\n{body}".encode())
 
 
 class Fake(ThreadingHTTPServer):
-    """Answers each write with the next reply, which is the date of a success or a problem."""
+    """Answers each write with the next reply, which is the time of a success or a problem. Its proxy's clock is wrong."""
 
     def __init__(self, *replies):
         super().__init__(("127.0.0.1", 0), Handler)
@@ -101,7 +101,7 @@ class Fake(ThreadingHTTPServer):
 def test_a_key_expires_by_a_recent_date_of_the_server(play, clock):
     with Fake(DATE, DATE + 1, DATE + 9, DATE + 20, DATE + 21) as fake:
         assert play([UPDATE, UPDATE, [clock, 9], UPDATE, [clock, 11], UPDATE, UPDATE], fake) == []
-    assert fake.dates() == [None, DATE, DATE, None, DATE + 20]
+    assert fake.dates() == [None, DATE, DATE + 1, None, DATE + 20]
     assert len(set(fake.keys)) == 5
 
 
@@ -130,12 +130,10 @@ def test_a_retry_and_an_own_key_keep_their_text(play):
     assert fake.keys[1].startswith("until=") and fake.keys[2:] == [fake.keys[1], "order-17"]
 
 
-def test_after_a_key_has_expired_too_early_keys_are_ordinary(play):
-    expired = {"status": 409, "code": "idempotency_key_expired", "outcome": "unknown"}
-    with Fake(DATE, expired, expired, DATE, DATE) as fake:
-        printed = play([UPDATE, ["update", "until=1:" + "a" * 32], UPDATE, UPDATE, UPDATE], fake)
-    assert printed == [f"OutcomeUnknown idempotency_key_expired {key}" for key in fake.keys[1:3]]
-    assert fake.dates()[2:] == [DATE, None, None]
+def test_a_real_server_tells_its_time(server):
+    before = int(time.time())
+    with urlopen(f"{server.url}/v1/types") as response:
+        assert before - 1 <= int(response.headers["Ombak-Time"]) <= time.time() + 1
 
 
 def test_a_repeat_with_an_expired_key_is_neither_applied_nor_retried(play, server):

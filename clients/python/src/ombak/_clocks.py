@@ -1,16 +1,13 @@
 """Time limits, and the idempotency keys that expire by a server's clock."""
 
 import os
-from email.utils import parsedate_to_datetime
 from math import ceil
 from time import monotonic, time
 
-_DATE_VALID_SECONDS = 10
-_DATE_REFRESH_SECONDS = 3
-# A Date header is rounded down, and may have been cached for a second.
-_DATE_ERROR_SECONDS = 2
+_TIME_VALID_SECONDS = 10
+# A server's time is rounded down.
+_TIME_ERROR_SECONDS = 1
 _REPEAT_SECONDS = 60
-_DISTRUST_SECONDS = 600
 
 
 class Deadline:
@@ -32,24 +29,15 @@ class ServerClock:
     """Generates keys that one server keeps only as long as their retries need. The client's clock may be wrong."""
 
     def __init__(self, timeout: float) -> None:
-        self._lifetime = _DATE_ERROR_SECONDS + _DATE_VALID_SECONDS + ceil(timeout) + _REPEAT_SECONDS
-        self._known = "", Deadline(0), 0
-        """The prefix of keys, when it was requested, and the age at which it is replaced."""
+        self._lifetime = _TIME_ERROR_SECONDS + _TIME_VALID_SECONDS + ceil(timeout) + _REPEAT_SECONDS
+        self._known = "", Deadline(0)
+        """The prefix of keys, and when its time was requested."""
 
-    def read(self, date: bytes | None, call: Deadline) -> None:
-        """The date's age counts from the start of the call, because the response may have been delayed."""
-        _, since, kept_seconds = self._known
-        if date and since.elapsed() >= kept_seconds:
-            try:
-                prefix = f"until={int(parsedate_to_datetime(date.decode()).timestamp()) + self._lifetime}:"
-            except ValueError, OverflowError:
-                prefix = ""
-            self._known = prefix, call, _DATE_REFRESH_SECONDS
-
-    def distrust(self) -> None:
-        """A key has expired too early, so the dates may come from a proxy whose clock is behind."""
-        self._known = "", Deadline(0), _DISTRUST_SECONDS
+    def read(self, seconds: bytes, call: Deadline) -> None:
+        """The time's age counts from the start of the call, because the response may have been delayed."""
+        if seconds.isdigit():
+            self._known = f"until={int(seconds) + self._lifetime}:", call
 
     def new_key(self) -> str:
-        prefix, since, _ = self._known
-        return (prefix if since.elapsed() < _DATE_VALID_SECONDS else "") + os.urandom(16).hex()
+        prefix, since = self._known
+        return (prefix if since.elapsed() < _TIME_VALID_SECONDS else "") + os.urandom(16).hex()

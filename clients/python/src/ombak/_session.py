@@ -45,22 +45,18 @@ class Outcome:
         """If the write is keyed and has no key, it gets one when it is first sent."""
         self.idempotency_key = idempotency_key
         self.is_keyed = is_keyed
-        self.clock: ServerClock | None = None
-        """The source of a generated key."""
         self._is_uncertain = False
 
     def key(self, clock: ServerClock) -> str:
         if self.idempotency_key is None:
-            self.idempotency_key, self.clock = clock.new_key(), clock
+            self.idempotency_key = clock.new_key()
         return self.idempotency_key
 
-    def note(self, error: OmbakError, idempotency_key: str | None = None) -> None:
-        """`idempotency_key` is that of a batch's write, if it has its own."""
+    def note(self, error: OmbakError) -> None:
         self._is_uncertain |= error._outcome == "unknown"
-        if self.clock and not idempotency_key and error.code == "idempotency_key_expired":
-            self.clock.distrust()
 
     def conclude(self, error: OmbakError, idempotency_key: str | None = None) -> OmbakError:
+        """`idempotency_key` is that of a batch's write, if it has its own."""
         if not self._is_uncertain or error._outcome == "refused" or not isinstance(error, NotApplied):
             return error
         key = idempotency_key or self.idempotency_key
@@ -236,9 +232,7 @@ class Session:
             raise Unavailable(f"{server.url}: {cause}", "unreachable") from cause
         except OSError as cause:
             raise no_response(f"{server.url}: {cause!r}") from cause
-        if response.status == 204 or b"json" in response.headers.get(b"content-type", b""):
-            # A proxy's own page may have another clock.
-            server.clock.read(response.headers.get(b"date"), deadline)
+        server.clock.read(response.headers.get(b"ombak-time", b""), deadline)
         result = _result(server.url, request, response)
         if request.review and (error := request.review(result)):
             raise error

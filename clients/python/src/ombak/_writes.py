@@ -169,7 +169,7 @@ def _send_chunk(session: Session, entries: list[_Entry], errors: list[OmbakError
         for index, result in enumerate(body["results"]):
             error = writes[index]._explain(problem(result["error"])) if "error" in result else None
             if error:
-                outcome.note(error, writes[index]._idempotency_key)
+                outcome.note(error)
             if isinstance(error, Unavailable):
                 transient = error
             elif index not in results or results[index]:

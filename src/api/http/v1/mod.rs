@@ -31,6 +31,7 @@ mod watch;
 mod writes;
 
 use hyper::StatusCode;
+use hyper::header::HeaderName;
 
 use self::call::{Call, require};
 use self::endpoints::{Action, Need};
@@ -48,16 +49,19 @@ use crate::engine::{Engine, Guarantees};
 use crate::security::Access;
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::clients::Running;
+use crate::support::wall_clock;
 
 pub(super) use self::call::{Shared, V1};
 
 /// The beginning of all paths.
 pub(super) const V1_PATH: &str = "/v1";
+/// The Unix time by which idempotency keys expire.
+const TIME: HeaderName = HeaderName::from_static("ombak-time");
 
 impl Api for V1 {
     type Route = Route;
     type Error = Problem;
-    const EXPOSED_HEADERS: &'static str = "Allow, Date, ETag, Idempotent-Replayed";
+    const EXPOSED_HEADERS: &'static str = "Allow, ETag, Idempotent-Replayed, Ombak-Time";
 
     fn route(&self, head: &Head) -> Route {
         Route::of(head)
@@ -89,6 +93,8 @@ impl Api for V1 {
         set(headers, "cache-control", "no-store");
         set(headers, "x-content-type-options", "nosniff");
         set(headers, "content-security-policy", "sandbox; default-src 'none'");
+        // A proxy may replace `Date` with its own time.
+        headers.insert(TIME, wall_clock::now().as_secs().into());
     }
 }
 
