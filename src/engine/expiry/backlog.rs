@@ -5,8 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crossbeam_utils::CachePadded;
+use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 /// The writes that may run ahead of the checks.
 const BURST_WRITES: u64 = 4096;
@@ -20,19 +21,34 @@ pub(in crate::engine) struct Backlog {
     writes: CachePadded<AtomicU64>,
     /// The count of `writes` up to which writers may proceed.
     allowed: watch::Sender<u64>,
-    delay_s: AtomicU64,
+    /// The delay after the last checks, and the time from which it grows. `None` until a bucket has an expiry.
+    delay: Mutex<Option<(Duration, Instant)>>,
 }
 
 impl Default for Backlog {
     fn default() -> Self {
-        Self { writes: CachePadded::default(), allowed: watch::Sender::new(UNLIMITED), delay_s: AtomicU64::new(0) }
+        Self { writes: CachePadded::default(), allowed: watch::Sender::new(UNLIMITED), delay: Mutex::default() }
     }
 }
 
 impl Backlog {
-    /// How long the next check has been due.
+    /// How far the checks are behind. It also grows while they are stuck, fail or cannot trust the clock.
     pub(in crate::engine) fn delay(&self) -> Duration {
-        Duration::from_secs(self.delay_s.load(Ordering::Relaxed))
+        self.delay.lock().map_or(Duration::ZERO, |(delay, since)| delay + since.elapsed())
+    }
+
+    pub(super) fn note_start(&self) {
+        self.delay.lock().get_or_insert_with(|| (Duration::ZERO, Instant::now()));
+    }
+
+    /// Notes that nothing is left to check, and that the next checks follow within `pause`.
+    pub(super) fn note_done(&self, pause: Duration) {
+        *self.delay.lock() = Some((Duration::ZERO, Instant::now() + pause));
+    }
+
+    /// Lets writers proceed at any rate.
+    pub(super) fn release(&self) {
+        self.allowed.send_replace(UNLIMITED);
     }
 
     /// Waits until writes to so many objects may begin.
@@ -47,14 +63,14 @@ impl Backlog {
         let mut allowed = self.allowed.subscribe();
         while write >= *allowed.borrow_and_update() {
             if timeout(PATIENCE, allowed.changed()).await.is_err() {
-                self.allowed.send_replace(UNLIMITED);
+                self.release();
             }
         }
     }
 
     /// Notes the end of some checks. Returns whether writers are about to wait for the next ones.
     pub(super) fn note_checks(&self, checks: usize, delay: Duration, is_late: bool) -> bool {
-        self.delay_s.store(delay.as_secs(), Ordering::Relaxed);
+        *self.delay.lock() = Some((delay, Instant::now()));
         let writes = self.writes.load(Ordering::Relaxed);
         let earned = self.allowed.borrow().saturating_add(checks as u64 / CHECKS_PER_WRITE);
         let allowed = if is_late { earned.min(writes + BURST_WRITES) } else { UNLIMITED };
@@ -82,5 +98,22 @@ mod tests {
         assert!(poll!(first).is_ready() && poll!(&mut second).is_pending());
         second.await;
         assert!(poll!(pin!(backlog.admit(1))).is_ready());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_delay_grows_while_no_check_ends() {
+        let backlog = Backlog::default();
+        let delay_after = async |seconds| {
+            tokio::time::advance(Duration::from_secs(seconds)).await;
+            backlog.delay().as_secs()
+        };
+        assert_eq!(delay_after(10).await, 0);
+        backlog.note_start();
+        assert_eq!(delay_after(10).await, 10);
+        backlog.note_checks(1, Duration::from_secs(3), true);
+        backlog.note_start();
+        assert_eq!(delay_after(10).await, 13);
+        backlog.note_done(Duration::from_secs(5));
+        assert_eq!([delay_after(5).await, delay_after(10).await], [0, 10]);
     }
 }

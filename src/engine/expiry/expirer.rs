@@ -47,7 +47,9 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
             known = (rules.latest, rules.all().any(|it| it.policy.expiry.is_on() && it.policy.margin < MARGIN));
         }
         if rules.latest > 0 {
+            inner.expiry_backlog.note_start();
             report(process_due(&inner, known.1).await);
+            inner.expiry_backlog.release();
         }
         // Entries become due at whole seconds.
         let into_second = Duration::from_millis(inner.clock.wall().subsec_millis().into());
@@ -70,7 +72,10 @@ async fn process_due(inner: &Inner, is_awaited: bool) -> Result<(), StoreError> 
     let mut expired = inner.expired_count();
     while inner.has_reliable_clock() {
         let now = inner.cautious_time();
-        let Some(delay) = inner.store.expiry_queue().process(now, &check).await? else { break };
+        let Some(delay) = inner.store.expiry_queue().process(now, &check).await? else {
+            inner.expiry_backlog.note_done(PAUSE);
+            break;
+        };
         let removed = (inner.expired_count() - expired) as usize;
         expired += removed as u64;
         let is_late = delay > if is_awaited { LATE_AFTER } else { PAUSE + LATE_AFTER };
@@ -83,6 +88,5 @@ async fn process_due(inner: &Inner, is_awaited: bool) -> Result<(), StoreError> 
             inner.removers.rest_despite_fence(&mut pacer, removed, PAGE_ENTRIES.saturating_sub(removed)).await;
         }
     }
-    inner.expiry_backlog.note_checks(0, Duration::ZERO, false);
     Ok(())
 }

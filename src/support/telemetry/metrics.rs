@@ -188,7 +188,7 @@ pub(crate) static {
     STORE_SYNC_AGE: Gauge, "ombak_store_sync_age_seconds", [], "age of the unfinished write-ahead log sync, or 0";
     IDEMPOTENCY_KEYS: Gauge, "ombak_idempotency_keys", [], "idempotency keys that count towards `idempotency_keys_max`";
     IDEMPOTENCY_KEYS_MAX: Gauge, "ombak_idempotency_keys_max", [], "the setting `idempotency_keys_max`";
-    EXPIRY_DELAY: Gauge, "ombak_expiry_delay_seconds", [], "seconds for which the next removal of an expired object has been due";
+    EXPIRY_DELAY: Gauge, "ombak_expiry_delay_seconds", [], "seconds by which the removal of expired objects is behind";
     ARCHIVE_LAG: Gauge, "ombak_archive_lag_seconds", [], "seconds since the oldest write that cannot yet be restored from the archive";
     ARCHIVE_WRITE_AGE: Gauge, "ombak_archive_restorable_age_seconds", [], "seconds since the newest write that can be restored from the archive";
     ARCHIVE_FAILING: Gauge, "ombak_archive_failing", [], "1 if archive uploads, base backups, retention cleanup or standby replication are failing, otherwise 0";
