@@ -28,7 +28,7 @@ use super::store::{EmbeddedStore, GRANTED_US, LARGE_REPLACEMENTS_MAX, Threads};
 use super::tree::Tree;
 use super::tree::changes::ChangedRows;
 use super::tree::tables::Tables;
-use super::{actors, identity, migrate, threads, unsecured};
+use super::{actors, identity, migrate, row_key, threads, unsecured};
 use crate::domain::atomix::Partitions;
 use crate::domain::dot::{Dot, Time};
 use crate::store::{Fence, Grant};
@@ -139,7 +139,7 @@ impl EmbeddedStore {
             actor,
             grant: Mutex::new(Grant { actor: writing_actor, after: issued_before, until: granted_until }),
             used_keys: Default::default(),
-            has_uncounted_keys: true.into(),
+            uncounted_keys: Mutex::new(Some(Bytes::from_static(row_key::used_keys()))),
             opened_at: Time::of(wall_clock::system_time()),
             large_replacements: Semaphore::new(LARGE_REPLACEMENTS_MAX),
             records_version: Mutex::default(),

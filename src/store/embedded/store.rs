@@ -3,7 +3,6 @@
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::thread::JoinHandle;
 use std::time::SystemTime;
 
@@ -83,8 +82,8 @@ pub struct EmbeddedStore {
     pub(super) shares: MemoryShares,
     pub(super) large_replacements: Semaphore,
     pub(super) used_keys: KeyCount,
-    /// Whether the keys from before `opened_at` are still missing in that count.
-    pub(super) has_uncounted_keys: AtomicBool,
+    /// The row after which the keys from before `opened_at` are still missing in that count.
+    pub(super) uncounted_keys: Mutex<Option<Bytes>>,
     pub(super) opened_at: Time,
     pub(super) fence: Arc<Fence>,
 }

@@ -1,6 +1,5 @@
 //! Idempotency keys. Each is a row, which shares an entry of the log with its write. Compactions drop expired rows.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -60,9 +59,7 @@ impl UsedKeys for EmbeddedStore {
     fn forget(&self, retention: Duration) -> StoreFuture<'_, ()> {
         Box::pin(async move {
             self.tree().tables().keep_keys_for(retention);
-            if self.has_uncounted_keys.swap(false, Ordering::Relaxed) {
-                self.count_earlier_keys().await?;
-            }
+            self.count_earlier_keys().await?;
             self.count(retention);
             self.tree().view().garbage().add(self.used_keys.take_expired() as u64 * STORED_BYTES);
             Ok(())
@@ -75,18 +72,18 @@ impl UsedKeys for EmbeddedStore {
 }
 
 impl EmbeddedStore {
-    /// Counts the keys from before the start.
+    /// Counts the keys from before the start. After a failure, the next call continues.
     async fn count_earlier_keys(&self) -> Result<(), StoreError> {
-        let (mut after, mut pacer) = (Some(Bytes::from_static(row_key::used_keys())), Pacer::begin());
-        while let Some(row) = after {
+        let mut pacer = Pacer::begin();
+        loop {
+            let Some(row) = self.uncounted_keys.lock().clone() else { return Ok(()) };
             let tree = self.tree().clone();
             let reading = spawn_blocking("a scan of idempotency keys", move || page_after(&tree, &row));
-            let keys;
-            (keys, after) = reading.await.unwrap_or(Err(StoreError::Closed))?;
+            let (keys, after) = reading.await.unwrap_or(Err(StoreError::Closed))?;
+            *self.uncounted_keys.lock() = after;
             keys.iter().filter(|key| key.time < self.opened_at).for_each(|key| self.used_keys.add(key));
             pacer.rest(1.0).await;
         }
-        Ok(())
     }
 }
 
