@@ -25,7 +25,7 @@ impl FieldKind {
     pub(crate) const ALL: [Self; 5] = [Self::Counter, Self::Register, Self::Map, Self::Flag, Self::Set];
 
     /// The end of a field's name in Riak's JSON.
-    pub(crate) fn suffix(self) -> &'static str {
+    pub(crate) const fn suffix(self) -> &'static str {
         match self {
             Self::Counter => "_counter",
             Self::Register => "_register",

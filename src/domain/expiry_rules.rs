@@ -94,12 +94,15 @@ impl From<BucketName> for Scope {
     }
 }
 
+/// Each key has its own phase, so that the objects of a large bucket are not all checked at once.
+fn phase_s(name: &ObjectName) -> u64 {
+    xxh3_64(&name.key) % HORIZON_S
+}
+
 impl Policy {
     /// The entry for an object with this end.
     pub(crate) fn entry(&self, name: &ObjectName, end: Duration, now: Duration) -> QueueEntry {
-        // Each key has its own phase, so that the objects of a large bucket are not all checked at once.
-        let phase_s = xxh3_64(&name.key) % HORIZON_S;
-        let latest_s = (now.as_secs() + HORIZON_S).next_multiple_of(HORIZON_S) + phase_s;
+        let latest_s = (now.as_secs() + HORIZON_S).next_multiple_of(HORIZON_S) + phase_s(name);
         let due_s = end.saturating_add(self.margin).as_secs().saturating_add(1);
         QueueEntry { due_s: due_s.min(latest_s), name: name.clone() }
     }
@@ -109,7 +112,7 @@ impl Policy {
     pub(crate) fn next_entry(&self, name: &ObjectName, end: Duration, now: Duration) -> QueueEntry {
         let mut entry = self.entry(name, end, now);
         if self.expiry.has_deadlines() && entry.due_s > now.as_secs() {
-            let phase_s = xxh3_64(&name.key) % HORIZON_S;
+            let phase_s = phase_s(name);
             let (due_s, now_s) = (entry.due_s + phase_s, now.as_secs() + phase_s);
             let step_bits = (due_s ^ now_s).ilog2();
             entry.due_s = (due_s >> step_bits << step_bits) - phase_s;

@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::cell::FieldKind;
 use super::datatype::DataType;
 use super::hll;
 use super::key::BucketName;
@@ -35,7 +36,7 @@ pub(crate) const INDEXES: &str = "indexes";
 pub(crate) const CHANGES_RETENTION_MS: &str = "changes_retention_ms";
 /// A property of Riak 3.4. It has no effect, since there is no anti-entropy.
 pub(crate) const AAE_TREE_EXCLUDE: &str = "aae_tree_exclude";
-pub(crate) const REGISTER_SUFFIX: &[u8] = b"_register";
+pub(crate) const REGISTER_SUFFIX: &[u8] = FieldKind::Register.suffix().as_bytes();
 
 /// Riak's own hooks that Ombak can skip, because they only feed Riak's search. Each is a module and a function.
 const HOOKS_WITHOUT_EFFECT: [(&[u8], &[u8]); 1] = [(b"riak_search_kv_hook", b"precommit")];
