@@ -1,5 +1,7 @@
 //! Reads and writes many keys at once, and repeats writes with idempotency keys until they succeed.
 
+use std::time::UNIX_EPOCH;
+
 use fastrand::Rng;
 use serde_json::{Value as Json, json};
 
@@ -10,7 +12,9 @@ use crate::model::{MIB, Value};
 use crate::program::Place;
 use crate::round::{OWN, Round, TICK};
 
-const KEYS: u64 = 5;
+const KEYS: usize = 5;
+/// The keys of the first batch, which is large enough to run in parallel parts.
+const FIRST_KEYS: usize = 128;
 const BATCHES: u64 = 10;
 
 pub fn read(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
@@ -38,10 +42,12 @@ pub fn read(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     Ok(())
 }
 
-/// All batches are sent a second time after a pause, in which the server may end or its disk may fill.
+/// All batches are sent a second time after a pause, in which the server may end or its disk may fill. Every other
+/// idempotency key is short-lived.
 pub fn retry(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
-    let keys: Vec<_> = (0..KEYS).map(|_| random.u64(..).to_string()).collect();
-    let writes: Json = keys.iter().map(|key| json!({ "key": key, "update": { "n_counter": 1 } })).collect();
+    let keys: Vec<_> = (0..FIRST_KEYS).map(|_| random.u64(..).to_string()).collect();
+    let deadline_s = UNIX_EPOCH.elapsed().unwrap().as_secs() + 295;
+    let writes: Vec<_> = keys.iter().map(|key| json!({ "key": key, "update": { "n_counter": 1 } })).collect();
     let until_done = |route: &str, headers: &str, body: Json| {
         let path = format!("/v1/types/maps/buckets/{OWN}retried/{route}");
         let ask = |place: &Place| {
@@ -52,14 +58,14 @@ pub fn retry(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
         std::iter::from_fn(|| (!round.is_over()).then(|| round.attempt(ask))).flatten().next()
     };
     for number in (0..BATCHES).chain(0..BATCHES) {
-        until_done("write", &format!("{JSON}Idempotency-Key: {number}\r\n"), json!({ "writes": writes }));
+        let key = if number % 2 == 0 { format!("until={deadline_s}:{number}") } else { number.to_string() };
+        let writes = &writes[..if number == 0 { FIRST_KEYS } else { KEYS }];
+        until_done("write", &format!("{JSON}Idempotency-Key: {key}\r\n"), json!({ "writes": writes }));
         round.sleep(5 * TICK);
     }
     if let Some(answer) = until_done("get", JSON, json!({ "keys": keys })) {
-        assert!(
-            answer["objects"].as_array().unwrap().iter().all(|object| object["value"]["n_counter"] == BATCHES),
-            "{answer}"
-        );
+        let counts = answer["objects"].as_array().unwrap().iter().map(|object| object["value"]["n_counter"].as_u64());
+        assert!(counts.eq((0..FIRST_KEYS).map(|at| Some(if at < KEYS { BATCHES } else { 1 }))), "{answer}");
     }
     Ok(())
 }
