@@ -28,6 +28,7 @@ pub(crate) mod outdated;
 pub(crate) mod pieces;
 mod recent;
 mod resting;
+mod row;
 pub(crate) mod salvage;
 pub(crate) mod sizing;
 pub(crate) mod table_files;
