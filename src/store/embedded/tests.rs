@@ -11,6 +11,7 @@ mod layouts;
 mod model;
 mod quarantine;
 mod scans;
+mod shadowed;
 mod sizes;
 
 use std::collections::BTreeMap;

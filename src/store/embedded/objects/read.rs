@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::floors::floors_above;
 use super::header::{Body, Header, SiblingEntry};
 use super::packed::PackedPage;
-use super::scan::{LivePages, LiveScan, cells_of_names};
+use super::scan::{LivePages, LiveScan, is_scanned_for, scan_for};
 use crate::domain::cell::{Cell, CellKey, Element, FieldKind, Path, Payload};
 use crate::domain::dot::Dot;
 use crate::domain::key::ObjectName;
@@ -191,11 +191,11 @@ pub(crate) fn live_cells(view: &TreeView, header: &Header, selections: &[Selecti
         Selection::Name(_) => 2,
         Selection::Key(_) | Selection::Subtree(_) => 1,
     };
-    let scanned = if header.is_spread() { cells_of_names(view, header, selections)? } else { None };
-    let has_names = scanned.is_some();
+    let scanned = if header.is_spread() { scan_for(view, header, selections)? } else { None };
+    let is_scanned = scanned.is_some();
     let mut cells = scanned.unwrap_or_else(|| Vec::with_capacity(selections.iter().map(expected).sum()));
     let mut keys = CellKeys::default();
-    for selection in selections {
+    for selection in selections.iter().filter(|selection| !(is_scanned && is_scanned_for(selection))) {
         if matches!(selection, Selection::Subtree(path) if path.fields().is_empty()) {
             add_presence(header, &mut cells);
         }
@@ -208,7 +208,6 @@ pub(crate) fn live_cells(view: &TreeView, header: &Header, selections: &[Selecti
             (Selection::Name(path), Body::Packed(packed)) => {
                 packed.tree.cells_of_name(&header.actors, path, &mut cells)?
             }
-            (Selection::Name(_), _) if has_names => {}
             (Selection::Name(path), _) => spread_cells_of_name(view, header, path, &mut cells)?,
             (Selection::Subtree(path), Body::Packed(packed)) => {
                 packed.tree.cells_within(&header.actors, path, &mut cells)?

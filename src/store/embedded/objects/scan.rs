@@ -4,7 +4,8 @@
 use std::future::ready;
 use std::ops::ControlFlow;
 
-use ahash::HashMap;
+use ahash::{HashMap, HashMapExt};
+use smallvec::SmallVec;
 
 use super::cell_rows::CellRows;
 use super::floors::{floor_at, floors_above};
@@ -96,43 +97,56 @@ impl LiveScan {
     }
 }
 
-/// Finds the cells of many [names](Selection::Name) with one scan of the object. Returns `None` if there are few such
-/// selections, or if the object is so large that lookups cost less.
-pub(super) fn cells_of_names(
+/// Whether [`scan_for`] finds the cells of a selection.
+pub(super) fn is_scanned_for(selection: &Selection) -> bool {
+    matches!(
+        selection,
+        Selection::Name(_) | Selection::Key(CellKey { element: Element::Register | Element::Counter, .. })
+    )
+}
+
+/// Finds the cells of many names, registers and counters with one scan of the object. Returns `None` if there are few
+/// such selections, or if the object is so large that lookups cost less.
+///
+/// The scan also finds the [tables that a fetch can skip](crate::store::embedded::tree::shadowed).
+pub(super) fn scan_for(
     view: &TreeView,
     header: &Header,
     selections: &[Selection],
 ) -> Result<Option<Vec<Cell>>, StoreError> {
-    const NAMES_MIN: usize = 32;
-    /// The lookups for one name take longer than a scan of so many bytes.
-    const BYTES_PER_NAME: usize = 1024;
+    const SELECTIONS_MIN: usize = 32;
+    /// The lookups for one selection take longer than a scan of so many bytes, or of so many rows.
+    const SELECTION_BYTES: usize = 1024;
+    const NAME_ROWS: usize = 20;
+    const KEY_ROWS: usize = 4;
 
     fn place(path: &Path) -> Option<(&[FieldName], &[u8])> {
         path.fields().split_last().map(|(last, map)| (map, &last.name[..]))
     }
-    if selections.len() < NAMES_MIN {
+    let count = selections.iter().filter(|selection| is_scanned_for(selection)).count();
+    if count < SELECTIONS_MIN {
         return Ok(None);
     }
-    let names: HashMap<_, _> = selections
-        .iter()
-        .filter_map(
-            |selection| if let Selection::Name(path) = selection { Some((place(path)?, selection)) } else { None },
-        )
-        .collect();
-    if names.len() < NAMES_MIN {
-        return Ok(None);
+    let (mut by_place, mut rows_left) = (HashMap::<_, SmallVec<&Selection, 1>>::with_capacity(count), 0_usize);
+    for selection in selections.iter().filter(|selection| is_scanned_for(selection)) {
+        let (Selection::Name(path) | Selection::Key(CellKey { path, .. })) = selection else { continue };
+        rows_left += if let Selection::Name(_) = selection { NAME_ROWS } else { KEY_ROWS };
+        by_place.entry(place(path)).or_default().push(selection);
     }
-    let (mut scan, mut cells) = (LiveScan::new(view, header, Path::root(), None)?, Vec::with_capacity(2 * names.len()));
-    let mut bytes_left = names.len() * BYTES_PER_NAME;
+    let (mut scan, mut cells) = (LiveScan::new(view, header, Path::root(), None)?, Vec::with_capacity(2 * count));
+    let has_names = rows_left > count * KEY_ROWS;
+    let mut bytes_left = count * SELECTION_BYTES;
     scan.rows.gate.bytes_max = bytes_left;
     let LiveScan { rows, filter } = &mut scan;
     let flow = rows.visit(|key, value| {
-        let Some(left) = bytes_left.checked_sub(key.len() + value.len()) else { return Ok(ControlFlow::Break(())) };
-        bytes_left = left;
+        let left = bytes_left.checked_sub(key.len() + value.len()).zip(rows_left.checked_sub(1));
+        let Some(left) = left else { return Ok(ControlFlow::Break(())) };
+        (bytes_left, rows_left) = left;
         if let Some(cell) = filter.live(key, value)?
-            && let Some(selection) = place(cell.path).and_then(|place| names.get(&place))
+            && (has_names || !matches!(cell.element, BorrowedElement::Other(Element::Presence)))
+            && let Some(wanted) = by_place.get(&place(cell.path))
         {
-            cells.extend(Some(cell.to_cell()?).filter(|cell| selection.takes(&cell.key)));
+            cells.extend(Some(cell.to_cell()?).filter(|cell| wanted.iter().any(|it| it.takes(&cell.key))));
         }
         Ok(ControlFlow::Continue(()))
     });

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::memtable::Memtable;
 use super::pieces::value_bytes;
+use super::shadowed::ShadowedTables;
 use super::table_set::TableSet;
 use super::waste::WasteByObject;
 use crate::store::pacing::Pacer;
@@ -21,6 +22,7 @@ pub(crate) struct Garbage {
     bytes: AtomicU64,
     /// Dead cells are counted for their objects, which can be cleaned up without a merge.
     pub(crate) objects: WasteByObject,
+    pub(super) shadowed: ShadowedTables,
 }
 
 impl Garbage {

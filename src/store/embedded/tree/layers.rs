@@ -22,6 +22,7 @@ use super::outdated::Outdated;
 use super::pieces::{Head, value_bytes};
 use super::recent::Recent;
 use super::resting::{Resting, RestingScan};
+use super::shadowed::{self, Prefix};
 use super::table_files::{ReadShare, reopen};
 use super::table_set::{TableRows, TableSet};
 use super::view::{Borrowed, Flow, Range, View, Visitor, bound_key};
@@ -258,10 +259,15 @@ impl TreeView {
     pub(crate) fn iter(&self, range: Range) -> TreeRows {
         let object =
             self.object.borrow().as_ref().filter(|_| bound_key(&range.start).is_some_and(row_key::is_cell)).cloned();
+        let data_type = shadowed::data_type_of(&range);
+        let is_shadowed =
+            |table| data_type.is_some_and(|(prefix, _)| self.garbage().shadowed.contains(prefix, table, self.sequence));
         TreeRows {
             layers: self.layers.clone(),
             sequence: self.sequence,
-            stored: self.layers.stored.range(&range),
+            stored: self.layers.stored.range_among(&range, |table| !is_shadowed(table)),
+            whole_data_type: data_type.and_then(|(prefix, is_whole)| is_whole.then_some(prefix)),
+            is_memory_newer: self.layers.frozen.is_none(),
             next_stored: None,
             is_stored_read: false,
             in_memory_from: Some(range.start),
@@ -332,6 +338,10 @@ pub(crate) struct TreeRows {
     layers: Arc<Layers>,
     sequence: SequenceNumber,
     stored: TableRows,
+    /// The data type of which the scan reads every row. It is cleared when the scan skips rows or fails.
+    whole_data_type: Option<Prefix>,
+    /// Whether the rows in memory are newer than those in the tables, which may already have a frozen memtable.
+    is_memory_newer: bool,
     next_stored: Option<ChangedRow>,
     is_stored_read: bool,
     /// Where the scan goes on in the memtables. `None` if they have no more rows.
@@ -441,6 +451,7 @@ impl TreeRows {
 
     /// Does the same if `key` is after the last row that was read from the tables, or the next one is known.
     fn jump_to(&mut self, key: &[u8]) {
+        self.whole_data_type = None;
         if let Some(from) = self.in_memory_from.as_mut().filter(|from| bound_key(from) < Some(key)) {
             *from = Bound::Included(key.to_vec());
         }
@@ -474,13 +485,30 @@ impl TreeRows {
             if flow.is_err() {
                 // The rows that cannot be read may be live.
                 self.deleted_run.rows = 0;
+                self.whole_data_type = None;
             }
-            let Some(target) = target else { return flow };
+            let Some(target) = target else {
+                if let Ok(ControlFlow::Continue(())) = flow {
+                    self.note_shadowed_tables();
+                }
+                return flow;
+            };
             self.waste.repeated += JUMP_ROWS;
             self.jump_to(&target);
             if !matches!(flow, Ok(ControlFlow::Continue(()))) {
                 return flow;
             }
+        }
+    }
+
+    /// At the end of the scan, notes the tables that later scans can skip.
+    fn note_shadowed_tables(&mut self) {
+        let Some(prefix) = self.whole_data_type.take() else { return };
+        let tables = self.stored.unneeded_tables();
+        if !tables.is_empty() {
+            self.layers.garbage.shadowed.add(prefix, &tables, self.sequence);
+            // The next scan shows whether the object still needs a cleanup.
+            self.stored.old_versions = 0;
         }
     }
 
@@ -520,6 +548,10 @@ impl TreeRows {
             }
             // If the tables have the same row, theirs is older.
             let mut stored = self.next_stored.take_if(|(key, _)| written.is_none_or(|first| *first.key() == **key));
+            // A tombstone stays needed, because a flush writes no second one for the same row.
+            if stored.as_ref().is_some_and(|(_, value)| written.is_none() || value.is_none() || !self.is_memory_newer) {
+                self.stored.note_needed();
+            }
             if let (None, Some((_, Some(row)))) = (written, &mut stored)
                 && Head::of(row).is_some()
             {

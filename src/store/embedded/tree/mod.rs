@@ -30,6 +30,7 @@ mod recent;
 mod resting;
 mod row;
 pub(crate) mod salvage;
+pub(crate) mod shadowed;
 pub(crate) mod sizing;
 pub(crate) mod table_files;
 pub(crate) mod table_list;

@@ -109,7 +109,7 @@ impl TableSet {
     #[inline]
     pub(super) fn whole(&self, row: Bytes) -> Result<Bytes, StoreError> {
         let Some(head) = Head::of(&row) else { return Ok(row) };
-        let mut pieces = self.rows(&head.pieces());
+        let mut pieces = self.rows(&head.pieces(), |_| true);
         Ok(head.join(|| pieces.next())?.unwrap_or(row))
     }
 
@@ -129,29 +129,34 @@ impl TableSet {
         Ok(None)
     }
 
-    /// The rows of a range in order. Of a large value, they have only the [head](Head).
+    #[cfg(test)]
     pub(crate) fn range(&self, range: &Range) -> TableRows {
-        match pieces::before_pieces(range) {
-            Some(shorter) => self.rows(&shorter),
-            None => self.rows(range),
-        }
+        self.range_among(range, |_| true)
     }
 
-    fn rows(&self, range: &Range) -> TableRows {
+    /// The rows of a range in order, from the tables whose numbers `is_read` accepts. Of a large value, they have only the
+    /// [head](Head).
+    pub(super) fn range_among(&self, range: &Range, is_read: impl Fn(u64) -> bool) -> TableRows {
+        self.rows(pieces::before_pieces(range).as_ref().unwrap_or(range), is_read)
+    }
+
+    fn rows(&self, range: &Range, is_read: impl Fn(u64) -> bool) -> TableRows {
         let mut sources = Vec::new();
         for run in &self.runs {
-            let tables = run.tables_of(range);
+            let tables: Vec<_> = run.tables_of(range).iter().filter(|table| is_read(table.id())).cloned().collect();
             if !tables.is_empty() {
-                sources.push(Source::new(tables.to_vec(), range));
+                sources.push(Source::new(tables, range));
             }
         }
-        TableRows { sources, is_begun: false, damaged: self.damaged.clone(), old_versions: 0 }
+        TableRows { sources, last_source: 0, is_begun: false, damaged: self.damaged.clone(), old_versions: 0 }
     }
 }
 
 /// The rows of a range in order, each in its last version. This holds the tables that it has not read completely.
 pub(crate) struct TableRows {
     sources: Vec<Source>,
+    /// The source of the last row that was returned.
+    last_source: usize,
     is_begun: bool,
     damaged: Arc<DamagedTables>,
     /// The number of replaced versions of live rows that were stepped over.
@@ -170,6 +175,8 @@ struct Source {
     next: Option<InternalValue>,
     /// Rows that cannot be read, and come next.
     gap: Option<Gap>,
+    /// The numbers of all its tables, until one of their rows [is needed](TableRows::note_needed).
+    unneeded: Vec<u64>,
 }
 
 /// A part of a table that cannot be read.
@@ -184,7 +191,9 @@ impl Source {
     fn new(mut tables: Vec<Table>, range: &Range) -> Self {
         tables.reverse();
         let (start, end) = range.bounds();
-        Self { range: (start.map(Slice::from), end.map(Slice::from)), tables, versions: None, next: None, gap: None }
+        let (range, unneeded) =
+            ((start.map(Slice::from), end.map(Slice::from)), tables.iter().map(Table::id).collect());
+        Self { range, tables, versions: None, next: None, gap: None, unneeded }
     }
 
     /// Reads the next row, or finds a gap.
@@ -261,6 +270,7 @@ impl TableRows {
         let nexts = self.sources.iter().enumerate().filter_map(|(at, source)| Some((at, &source.next.as_ref()?.key)));
         let Some((first, _)) = nexts.min_by(|(_, a), (_, b)| a.cmp(b)) else { return Ok(None) };
         let Some(version) = self.sources[first].next.take() else { return Ok(None) };
+        self.last_source = first;
         self.sources[first].advance(&self.damaged);
         // Other runs may have older versions of the same row.
         for source in &mut self.sources {
@@ -270,6 +280,17 @@ impl TableRows {
             }
         }
         Ok(Some(row(version)))
+    }
+
+    /// Notes that the last row that was returned may be the latest version.
+    #[inline]
+    pub(super) fn note_needed(&mut self) {
+        self.sources[self.last_source].unneeded.clear();
+    }
+
+    /// The numbers of the tables from which no row was needed.
+    pub(super) fn unneeded_tables(&self) -> Vec<u64> {
+        self.sources.iter().flat_map(|source| &source.unneeded).copied().collect()
     }
 
     /// Continues at `key`, which must be after all rows that were returned.
