@@ -14,7 +14,7 @@ io_counter() { # pid name
 
 # Memory of a process in bytes. VmRSS is the memory now, and VmHWM is the peak since `reset_peak`.
 memory_bytes() { # pid name
-    awk -v name="$2:" '$1 == name { print $2 * 1024 }' "/proc/$1/status"
+    awk -v name="$2:" '$1 == name { printf "%.0f\n", $2 * 1024 }' "/proc/$1/status"
 }
 
 # Starts a new peak. If the system does not allow this, the function fails, and the peak is that of the whole process.

@@ -32,7 +32,7 @@ fn filter_bit(key: &CellKey) -> u64 {
 impl Puts {
     /// Begins with the presence of the root. Every update writes it, and no operation removes it.
     pub(super) fn new(dot: Dot, expected: usize) -> Self {
-        let mut list = Vec::with_capacity(FEW_MAX.min(1 + expected));
+        let mut list = Vec::with_capacity(1 + expected);
         list.push(Cell {
             key: CellKey { path: Path::root(), element: Element::Presence },
             dot,
@@ -110,7 +110,10 @@ impl Puts {
 
     /// All cells. The presence of the root is the first.
     pub(super) fn into_cells(self) -> Vec<Cell> {
-        let Self { dot, list, tree, .. } = self;
+        let Self { dot, mut list, tree, .. } = self;
+        if list.len() > FEW_MAX {
+            list.shrink_to_fit();
+        }
         match tree {
             None => list,
             Some(tree) => tree.into_iter().map(|(key, payload)| Cell { key, dot, payload }).collect(),
@@ -146,7 +149,7 @@ mod tests {
             path: Path::root(),
             element: Element::Member(number.to_be_bytes().to_vec().into()),
         };
-        for disorder in [1, 3, 40, 1000] {
+        for disorder in [1, 3, 100, 1000] {
             let mut random = fastrand::Rng::with_seed(disorder.into());
             let mut puts = Puts::new(Dot { actor: ActorId(1), time: Time(1) }, 0);
             let mut expected = BTreeMap::from([(puts.list[0].key.clone(), Payload::Mark)]);
