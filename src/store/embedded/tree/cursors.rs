@@ -145,15 +145,15 @@ impl Cursor<'_> {
         match &mut self.place {
             Place::List(entry) => {
                 while is_before(entry.key(), end) {
-                    let found = entry.value().read(sequence, |sequence, position, value| {
-                        (self.sequence, self.position) = (sequence, position);
-                        self.value = match value {
+                    let found = entry.value().read(sequence, |version| {
+                        (self.sequence, self.position) = (version.sequence, version.position);
+                        self.value = match &version.value {
                             None => Value::Deleted,
                             Some(value) if value.len() <= COPIED_BYTES_MAX => {
-                                self.copied[..value.len()].copy_from_slice(&value);
+                                self.copied[..value.len()].copy_from_slice(value);
                                 Value::Copied(value.len())
                             }
-                            Some(value) => Value::Shared(value.to_bytes()),
+                            Some(value) => Value::Shared(value.clone()),
                         };
                     });
                     if found.is_some() || !entry.move_next() {

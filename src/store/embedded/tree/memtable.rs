@@ -21,7 +21,6 @@ use parking_lot::{Mutex, RwLock};
 use super::blocks::pinned_bytes;
 use super::bulk::Bulk;
 use super::large_rows::LargeRows;
-use super::row::{Row, Version};
 use super::view::{Range, is_before};
 use crate::store::embedded::row_key;
 use crate::support::receipt::watermark::LogPosition;
@@ -29,6 +28,8 @@ use crate::support::receipt::watermark::LogPosition;
 /// The memory for a row without its key and value, in bytes. It includes the nodes, the handles and the overhead of the
 /// allocator.
 pub(super) const ROW_OVERHEAD_BYTES: usize = 256;
+/// The memory for another version of a row, without its value, in bytes.
+const VERSION_OVERHEAD_BYTES: usize = 96;
 
 // Each call of `Memtable::let_go` frees the old versions of some rows: of a part of those that wait for it, but at least
 // of the given number. A read of 100 ms can keep thousands of versions, and all writers would wait while one of them
@@ -95,6 +96,74 @@ impl Linked {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SequenceNumber(pub(crate) u64);
 
+/// The state of a row after a change. Without a value, the row is deleted.
+#[derive(Clone)]
+pub(crate) struct Version {
+    pub(super) sequence: SequenceNumber,
+    /// The position of the write with which this version becomes durable.
+    pub(crate) position: LogPosition,
+    pub(crate) value: Option<Bytes>,
+}
+
+impl Version {
+    fn size_bytes(&self) -> usize {
+        VERSION_OVERHEAD_BYTES + self.value.as_ref().map_or(0, Bytes::len)
+    }
+}
+
+/// A row. Its key is next to its versions, since whoever compares the key usually reads a version next.
+pub(super) struct Row {
+    key: Bytes,
+    versions: RwLock<Versions>,
+}
+
+/// The versions of a row.
+struct Versions {
+    last: Version,
+    /// The versions before the last one, the oldest first.
+    earlier: Vec<Version>,
+    /// Whether the row is in the ordered list. A [transient](super::transient) row leaves it.
+    is_listed: bool,
+}
+
+impl Row {
+    /// The version of the row as of a sequence number.
+    fn at(&self, sequence: SequenceNumber) -> Option<Version> {
+        self.read(sequence, Version::clone)
+    }
+
+    /// Reads that version in place. A writer of the row waits meanwhile.
+    #[inline]
+    pub(super) fn read<T>(&self, sequence: SequenceNumber, read: impl FnOnce(&Version) -> T) -> Option<T> {
+        let Versions { last, earlier, .. } = &*self.versions.read();
+        iter::once(last).chain(earlier.iter().rev()).find(|version| version.sequence <= sequence).map(read)
+    }
+
+    fn last_written(&self) -> SequenceNumber {
+        self.versions.read().last.sequence
+    }
+
+    /// Returns whether the row was live, and whether it must be added to the ordered list again.
+    fn write(&self, version: Version) -> (bool, bool) {
+        let mut versions = self.versions.write();
+        let before = mem::replace(&mut versions.last, version);
+        let was_live = before.value.is_some();
+        versions.earlier.push(before);
+        (was_live, !mem::replace(&mut versions.is_listed, true))
+    }
+
+    /// Frees the versions that are visible only before `oldest`. Returns the freed bytes.
+    fn let_go(&self, oldest: SequenceNumber) -> usize {
+        let mut versions = self.versions.write();
+        let Versions { last, earlier, .. } = &mut *versions;
+        let seen_from = match last.sequence <= oldest {
+            true => earlier.len(),
+            false => earlier.iter().rposition(|version| version.sequence <= oldest).unwrap_or(0),
+        };
+        earlier.drain(..seen_from).map(|version| version.size_bytes()).sum()
+    }
+}
+
 impl Default for Memtable {
     fn default() -> Self {
         Self {
@@ -156,8 +225,9 @@ impl Memtable {
             }
             None => {
                 self.grow(ROW_OVERHEAD_BYTES + key.len() + version_bytes);
+                let versions = RwLock::new(Versions { last: version, earlier: Vec::new(), is_listed: true });
                 self.pinned_bytes.store(self.pinned_bytes() + pinned_bytes(key.len()), Ordering::Relaxed);
-                let row = Arc::new(Row::new(key.clone(), version));
+                let row = Arc::new(Row { key: key.clone(), versions });
                 let put_key = is_put.then(|| key.clone());
                 if is_put && key.starts_with(row_key::used_keys()) {
                     self.unlisted_keys.lock().push(row.clone());
@@ -187,15 +257,16 @@ impl Memtable {
         snapshots: &[RangeInclusive<SequenceNumber>],
     ) -> bool {
         let Some(row) = self.with_row(self.hasher.hash_one(key), key, Arc::clone) else { return true };
-        if row.last_written() != deleted_at {
+        let mut versions = row.versions.write();
+        if versions.last.sequence != deleted_at {
             return true;
         }
-        if let Some(first) = row.first_replaced()
-            && snapshots.iter().any(|snapshot| *snapshot.start() < deleted_at && *snapshot.end() >= first)
+        if let Some(first) = versions.earlier.first()
+            && snapshots.iter().any(|snapshot| *snapshot.start() < deleted_at && *snapshot.end() >= first.sequence)
         {
             return false;
         }
-        row.unlist();
+        versions.is_listed = false;
         self.in_order.remove(key);
         self.deletes.fetch_sub(1, Ordering::Relaxed);
         true
@@ -408,7 +479,6 @@ impl Memtable {
 mod tests {
     use super::super::bulk::BulkBuilder;
     use super::super::cursors::Cursors;
-    use super::super::row::VERSION_OVERHEAD_BYTES;
     use super::*;
 
     impl Memtable {

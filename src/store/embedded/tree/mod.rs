@@ -28,7 +28,6 @@ pub(crate) mod outdated;
 pub(crate) mod pieces;
 mod recent;
 mod resting;
-mod row;
 pub(crate) mod salvage;
 pub(crate) mod shadowed;
 pub(crate) mod sizing;
