@@ -77,14 +77,7 @@ impl CellPages for PackedPage {
             return Ok(None);
         };
         let mut cells = Vec::with_capacity(2 * selections.len());
-        for selection in selections {
-            match selection {
-                Selection::Key(key) => tree.cells_at(&self.actors, key, &mut cells)?,
-                Selection::Name(path) => tree.cells_of_name(&self.actors, path, &mut cells)?,
-                Selection::Subtree(path) => tree.cells_within(&self.actors, path, &mut cells)?,
-                Selection::Siblings => {}
-            }
-        }
+        selections.iter().try_for_each(|selection| tree.select(&self.actors, selection, &mut cells))?;
         Ok(Some(cells))
     }
 

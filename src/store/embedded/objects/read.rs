@@ -204,14 +204,9 @@ pub(crate) fn live_cells(view: &TreeView, header: &Header, selections: &[Selecti
                 siblings(view, header, selection, &mut cells)?;
             }
             (Selection::Key(key), _) if key.is_root_presence() => add_presence(header, &mut cells),
+            (_, Body::Packed(packed)) => packed.tree.select(&header.actors, selection, &mut cells)?,
             (Selection::Key(key), _) => cells_at(view, header, key, &mut keys, &mut cells)?,
-            (Selection::Name(path), Body::Packed(packed)) => {
-                packed.tree.cells_of_name(&header.actors, path, &mut cells)?
-            }
             (Selection::Name(path), _) => spread_cells_of_name(view, header, path, &mut cells)?,
-            (Selection::Subtree(path), Body::Packed(packed)) => {
-                packed.tree.cells_within(&header.actors, path, &mut cells)?
-            }
             (Selection::Subtree(path), _) => {
                 let _all = LiveScan::new(view, header, path.clone(), None)?.visit(|cell| {
                     cells.push(cell.to_cell()?);

@@ -23,6 +23,7 @@ use crate::domain::cell::{Cell, CellKey, FieldKind, FieldName, Path};
 use crate::domain::datatype::paths;
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
 use crate::domain::dot::Time;
+use crate::domain::selection::Selection;
 use crate::support::receipt::StoreError;
 use crate::support::slices::share;
 
@@ -143,6 +144,22 @@ impl CellTree {
         Some(entries)
     }
 
+    /// Appends the selected cells. A tree has no siblings.
+    #[inline]
+    pub(crate) fn select(
+        &self,
+        actors: &Actors,
+        selection: &Selection,
+        cells: &mut Vec<Cell>,
+    ) -> Result<(), StoreError> {
+        match selection {
+            Selection::Key(key) => self.cells_at(actors, key, cells),
+            Selection::Name(path) => self.cells_of_name(actors, path, cells),
+            Selection::Subtree(path) => self.cells_within(actors, path, cells),
+            Selection::Siblings => Ok(()),
+        }
+    }
+
     /// Appends the cells of all actors at a key.
     pub(crate) fn cells_at(&self, actors: &Actors, key: &CellKey, cells: &mut Vec<Cell>) -> Result<(), StoreError> {
         let mut find = || {
@@ -164,7 +181,7 @@ impl CellTree {
         find().ok_or(DAMAGED)
     }
 
-    /// Appends the cells of [a name](crate::domain::selection::Selection::Name), in order.
+    /// Appends the cells of [a name](Selection::Name), in order.
     pub(crate) fn cells_of_name(&self, actors: &Actors, path: &Path, cells: &mut Vec<Cell>) -> Result<(), StoreError> {
         let mut find = || {
             let (last, map) = path.fields().split_last()?;
