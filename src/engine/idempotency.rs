@@ -74,6 +74,11 @@ impl Guarantees {
 }
 
 impl Engine {
+    /// The time by which the deadlines of keys are judged, since 1970.
+    pub(crate) fn key_time(&self) -> Duration {
+        self.inner.clock.wall()
+    }
+
     pub(crate) fn key_notice(&self) -> Option<Notice> {
         notice(&*self.inner.store, self.inner.options.key_limits)
     }

@@ -49,7 +49,6 @@ use crate::engine::{Engine, Guarantees};
 use crate::security::Access;
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::clients::Running;
-use crate::support::wall_clock;
 
 pub(super) use self::call::{Shared, V1};
 
@@ -94,7 +93,7 @@ impl Api for V1 {
         set(headers, "x-content-type-options", "nosniff");
         set(headers, "content-security-policy", "sandbox; default-src 'none'");
         // A proxy may replace `Date` with its own time.
-        headers.insert(TIME, wall_clock::now().as_secs().into());
+        headers.insert(TIME, self.shared.engine.key_time().as_secs().into());
     }
 }
 
