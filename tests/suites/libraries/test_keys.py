@@ -6,7 +6,7 @@ import sys
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from urllib.request import urlopen
+from urllib.request import ProxyHandler, build_opener
 
 import pytest
 from ombak import Ombak
@@ -132,7 +132,7 @@ def test_a_retry_and_an_own_key_keep_their_text(play):
 
 def test_a_real_server_tells_its_time(server):
     before = int(time.time())
-    with urlopen(f"{server.url}/v1/types") as response:
+    with build_opener(ProxyHandler({})).open(f"{server.url}/v1/types") as response:
         assert before - 1 <= int(response.headers["Ombak-Time"]) <= time.time() + 1
 
 
