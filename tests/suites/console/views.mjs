@@ -105,6 +105,17 @@ export default {
     assert.deepEqual(server.fetch(...ALICE), { name_register: "Alice B" });
   },
 
+  async "the focus stays in the map if a field disappears behind its dialog"(tab, server) {
+    server.update(...ALICE, { update: { name_register: "Alice", old_counter: 1 } });
+    await tab.openKey(...ALICE);
+    await tab.click("Remove field old");
+    await tab.dialog.waitFor();
+    server.update(...ALICE, { remove: "old_counter" });
+    await becomes(() => tab.list("Fields of alice"), ["name"]);
+    await tab.page.keyboard.press("Escape");
+    await becomes(() => tab.focused(), "Fields of alice");
+  },
+
   async "a hidden tab and a view that was left give up their watch"(tab, server) {
     const watches = new Set();
     tab.page.on("request", (request) => request.url().endsWith("/watch") && watches.add(request));

@@ -12,8 +12,17 @@ import { button, form, h, messageOf, notice } from "./dom.js";
 function open(dialog) {
   if (document.querySelector("dialog[open]")) return AbortSignal.abort();
   const life = new AbortController();
+  /** @type {HTMLElement[]} */
+  const containers = [];
+  for (let node = document.activeElement?.parentElement; node; node = node.parentElement) {
+    if (node.hasAttribute("tabindex")) containers.push(node);
+  }
   dialog.addEventListener("close", () => {
     dialog.remove();
+    // A live change may have removed the button that opened the dialog.
+    if (document.activeElement === document.body) {
+      (containers.find((node) => node.isConnected) ?? document.querySelector("h1"))?.focus({ preventScroll: true });
+    }
     life.abort();
   });
   document.body.append(dialog);
