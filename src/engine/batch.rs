@@ -98,8 +98,9 @@ pub(crate) struct Batch<'a, W: BatchWrites> {
     failed: Option<usize>,
 }
 
-/// The writes of a batch that go to one object and use the batch's idempotency key.
+/// The writes of a batch that go to one object.
 struct Sequence<E> {
+    /// The number of those that have no idempotency key of their own.
     length: u32,
     /// The error for all remaining writes.
     refusal: OnceLock<E>,
@@ -187,20 +188,22 @@ impl<'a, W: BatchWrites> Batch<'a, W> {
     /// Makes a write, and stores a placeholder if it is rejected in the middle of its sequence.
     async fn run(&self, at: usize) -> Attempt<W::Error> {
         let (entry, number) = &self.entries[at];
-        if entry.has_own_key || self.guarantees.idempotency_key.is_none() {
-            return self.attempt(at).await;
-        }
         let sequence = &self.sequences[&entry.key];
-        if let Some(error) = sequence.refusal.get() {
+        // Misuse of the batch's idempotency key does not concern a write that has its own.
+        if let Some(error) = sequence.refusal.get().filter(|error| !entry.has_own_key || !error.is_rejection()) {
             return (Err(error.clone()), Receipt::default());
         }
         let refuse_rest = |cause: &W::Error| _ = sequence.refusal.get_or_init(|| cause.for_later_writes());
         let mut outcome = self.attempt(at).await;
         // A final refusal has used the key, as a placeholder would.
-        let needs_placeholder = number + 1 < sequence.length && !self.stops_on_failure && !outcome.1.has_final_refusal;
-        let Some(error) = failure(&outcome).filter(|_| needs_placeholder) else { return outcome };
+        let needs_placeholder = !entry.has_own_key
+            && self.guarantees.idempotency_key.is_some()
+            && number + 1 < sequence.length
+            && !self.stops_on_failure
+            && !outcome.1.has_final_refusal;
+        let Some(error) = failure(&outcome) else { return outcome };
         let was_used = error.is_key_reused();
-        if error.is_rejection() {
+        if needs_placeholder && error.is_rejection() {
             match Box::pin(self.store_placeholder(at)).await {
                 Ok(()) if was_used => outcome.0 = Err(EngineError::RejectedInBatch.into()),
                 Ok(()) => {}
@@ -220,7 +223,9 @@ impl<'a, W: BatchWrites> Batch<'a, W> {
                 }
             }
         }
-        if let Some(error) = failure(&outcome).filter(|error| !error.is_rejection() || error.is_key_reused()) {
+        // A retry must not apply this write after the later ones.
+        let ends_sequence = |error: &&W::Error| !error.is_rejection() || needs_placeholder && error.is_key_reused();
+        if let Some(error) = failure(&outcome).filter(ends_sequence) {
             refuse_rest(error);
         }
         outcome

@@ -24,7 +24,8 @@ export interface Request {
   target: string;
   /** A member of the JSON that a successful response has. Without it, the response must have the status 204. */
   expects?: string;
-  body?: string;
+  /** A function is called when the outcome has its idempotency key. */
+  body?: string | (() => string);
   headers?: Record<string, string>;
   /** Set for a write. */
   outcome?: Outcome;
@@ -82,7 +83,7 @@ export class Outcome {
 
   /** If the write is keyed and has no key, it gets one when it is first sent. */
   constructor(
-    private idempotencyKey?: string,
+    public idempotencyKey?: string,
     readonly isKeyed = false,
   ) {}
 
@@ -230,10 +231,11 @@ export class Session {
   }
 
   async #attempt(url: string, request: Request, limitMs: number, deadline: Deadline): Promise<Body> {
-    const { method, body, outcome, streams, signal, waitMs = 0 } = request;
+    const { method, outcome, streams, signal, waitMs = 0 } = request;
     const clock = this.#clocks.get(url)!;
     const headers = { ...this.#headers, ...request.headers };
     if (outcome?.isKeyed) headers["Idempotency-Key"] = outcome.key(clock);
+    const body = typeof request.body === "function" ? request.body() : request.body;
     if (body) headers["Content-Type"] = "application/json";
     // The process may have been frozen, and the server may have forgotten the idempotency key since.
     const leftMs = deadline.left();

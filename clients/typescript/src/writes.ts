@@ -10,6 +10,8 @@ import type { Body, Place } from "./wire.js";
 
 export const BATCH_ITEMS_MAX = 1000;
 const BATCH_BYTES_MAX = 8 << 20;
+// The server applies the writes to one key one after another, which must not outlast the request's timeout.
+const BATCH_REPEATS_MAX = 100;
 const SHARED_BODY_LENGTH_MAX = 4096;
 const QUERY = "?final=true&document=true";
 const OF_METHOD: Record<string, string> = { POST: "&ignore_absent=true", PUT: "&keep_concurrent=true", DELETE: "" };
@@ -173,14 +175,13 @@ export async function sendTransaction(
 
 export async function sendBatch(session: Session, writes: Write[]): Promise<void> {
   if (writes.some((write) => write.parts.method === null)) throw new TypeError("only a transaction can contain checks");
-  const errors: (OmbakError | null)[] = [];
+  const skipped = new NotApplied("an earlier part of the batch has failed", "skipped");
+  const errors = writes.map((): OmbakError | null => skipped);
   await session.inOrder(turnOf(writes), async () => {
     for (const chunk of chunks(writes)) {
       if (!(await sendChunk(session, chunk, errors))) break;
     }
   });
-  while (errors.length < writes.length)
-    errors.push(new NotApplied("an earlier part of the batch has failed", "skipped"));
   const failed = errors.filter((error) => error !== null);
   if (failed.length === 0) return;
   const counts = `${failed.length} of ${writes.length} writes have failed`;
@@ -188,36 +189,41 @@ export async function sendBatch(session: Session, writes: Write[]): Promise<void
 }
 
 interface Entry {
+  /** The write's position in the batch. */
+  at: number;
   write: Write;
   json: string;
+  /** Whether its request already has a write to its key. */
+  isRepeat: boolean;
 }
 
-/**
- * A request names each key only once, so that a retry cannot reorder the writes to a key. Its writes can then share an
- * idempotency key, which the server tracks per object.
- */
-function chunks(writes: Write[]): Entry[][] {
-  const all: Map<string, Entry>[] = [];
-  let bucket = "";
-  let total = 0;
-  for (const write of writes) {
-    const { place, key } = write.parts;
-    const json = write.entry();
-    // UTF-8 has at most three bytes for each code unit.
-    const size = 3 * json.length;
-    const last = all[all.length - 1];
-    if (bucket !== place.prefix || last.size === BATCH_ITEMS_MAX || total + size > BATCH_BYTES_MAX || last.has(key)) {
-      all.push(new Map());
-      bucket = place.prefix;
-      total = 0;
+/** Divides a batch into requests. Each has one bucket, whose writes keep their order. */
+function* chunks(writes: Write[]): Generator<Entry[]> {
+  for (const positions of Map.groupBy(writes.keys(), (at) => writes[at].parts.place.prefix).values()) {
+    let chunk: Entry[] = [];
+    const keys = new Set<string>();
+    let total = 0;
+    for (const at of positions) {
+      const write = writes[at];
+      const json = write.entry();
+      // UTF-8 has at most three bytes for each code unit.
+      const size = 3 * json.length;
+      const isFull = chunk.length === BATCH_ITEMS_MAX || chunk.length - keys.size === BATCH_REPEATS_MAX;
+      if (chunk.length > 0 && (isFull || total + size > BATCH_BYTES_MAX)) {
+        yield chunk;
+        chunk = [];
+        keys.clear();
+        total = 0;
+      }
+      chunk.push({ at, write, json, isRepeat: keys.has(write.path) });
+      keys.add(write.path);
+      total += size;
     }
-    all[all.length - 1].set(key, { write, json });
-    total += size;
+    yield chunk;
   }
-  return all.map((chunk) => [...chunk.values()]);
 }
 
-/** Appends the result of each write to `errors`. Returns whether later writes may follow. */
+/** Stores the result of each write in `errors`. Returns whether later writes may follow. */
 async function sendChunk(session: Session, entries: Entry[], errors: (OmbakError | null)[]): Promise<boolean> {
   const outcome = new Outcome(undefined, true);
   const results = new Map<number, OmbakError | null>();
@@ -232,7 +238,11 @@ async function sendChunk(session: Session, entries: Entry[], errors: (OmbakError
     }
     return transient;
   };
-  const body = `{"writes":[${entries.map((entry) => entry.json).join(",")}]}`;
+  // The server tracks the request's idempotency key per object, so only a repeat needs another one.
+  const ownKey = ({ at, write, isRepeat }: Entry) =>
+    write.idempotencyKey ?? (isRepeat ? `${outcome.idempotencyKey}-${at}` : undefined);
+  const text = (entry: Entry) => (entry.isRepeat ? entry.write.entry(ownKey(entry)) : entry.json);
+  const body = () => `{"writes":[${entries.map(text).join(",")}]}`;
   const target = `${entries[0].write.parts.place.prefix}/write${BATCH_QUERY}`;
   let failure: OmbakError | null = null;
   try {
@@ -241,9 +251,9 @@ async function sendChunk(session: Session, entries: Entry[], errors: (OmbakError
     if (!(error instanceof OmbakError)) throw error;
     failure = error.cause instanceof OmbakError ? error.cause : error;
   }
-  for (const [index, { write }] of entries.entries()) {
+  for (const [index, entry] of entries.entries()) {
     const error = results.has(index) ? results.get(index) : failure;
-    errors.push(error ? outcome.conclude(error, write.idempotencyKey) : null);
+    errors[entry.at] = error ? outcome.conclude(error, ownKey(entry)) : null;
   }
   return failure === null;
 }

@@ -243,6 +243,20 @@ fn a_put_or_delete_of_a_batch_can_be_repeated_alone() {
 }
 
 #[test]
+fn a_write_that_may_be_retried_stops_the_later_writes_to_its_object() {
+    let mut server = Server::start_with(&[("OMBAK_IDEMPOTENCY_KEYS_MAX", "0")]);
+    let near = format!("until={}:a", std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + 200);
+    let writes = [("k", "ordinary"), ("k", &near), ("other", &near)]
+        .map(|(key, idempotency_key)| json!({ "key": key, "increment": 1, "idempotency_key": idempotency_key }));
+    let body = json!({ "writes": writes }).to_string();
+    let (_, answer, _) = Client::of(&server).send("POST", "/v1/types/counters/buckets/b/write", &[], &body);
+    let results = serde_json::from_str::<serde_json::Value>(&answer).unwrap()["results"].take();
+    assert_eq!(json!([0, 1, 2].map(|at| &results[at]["status"])), json!([503, 503, 204]));
+    assert_eq!(increment(&server, &near), 1);
+    server.expect_warning("idempotency_keys_max");
+}
+
+#[test]
 fn a_key_with_a_near_deadline_ignores_the_limit_and_is_refused_afterwards() {
     let mut server = Server::start_with(&[("OMBAK_IDEMPOTENCY_KEYS_MAX", "0")]);
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();

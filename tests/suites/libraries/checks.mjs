@@ -206,6 +206,19 @@ const checks = {
     equal(await all(maps.keys({ prefix: "a/b%2F +&" })), ["a/b%2F +&;#"]);
   },
 
+  async repeatedKeysAndAlternatingBuckets(_, { url }) {
+    const lost = { count: 0 };
+    const db = lossy(url, lost);
+    const buckets = [db.maps("even"), db.maps("odd")];
+    const numbers = Array.from({ length: 300 }, (_, number) => number);
+    const writes = numbers.map((n) => buckets[n % 2].prepareUpdate("k", { seen: append(n), last: n }));
+    writes[7] = buckets[1].prepareDelete("k", { require: field("last").equals(0) });
+    const { errors } = await failure(ombak.BatchError, () => db.batch(writes));
+    equal(numbers.filter((at) => errors[at]), [7]);
+    equal(-lost.count, 4);
+    equal((await buckets[0].get("k")).value, { last: 298, seen: numbers.filter((n) => n % 2 === 0) });
+  },
+
   async deadlinesAndSearch(db) {
     const maps = db.maps("people");
     await db.createIndex("people");
@@ -347,12 +360,12 @@ const checks = {
     await failure(refused, () => write(new Ombak(deadUrl, { timeoutMs: 3000 })));
     const hasty = lossy(url, { count: 1000 }, { timeoutMs: 1000 });
     const { idempotencyKey } = await failure(ombak.OutcomeUnknown, () => write(hasty));
-    const writes = ["c", "d"].map((bucket) => hasty.counters(bucket).prepareUpdate("k", increment()));
+    const writes = ["c", "d", "c"].map((bucket) => hasty.counters(bucket).prepareUpdate("k", increment()));
     const { errors } = await failure(ombak.BatchError, () => hasty.batch(writes));
-    equal(errors.map((error) => error.name), ["OutcomeUnknown", "NotApplied"]);
+    equal(errors.map((error) => error.name), ["OutcomeUnknown", "NotApplied", "OutcomeUnknown"]);
     await write(new Ombak([deadUrl, url]), { idempotencyKey });
-    await db.counters("c").update("k", increment(), { idempotencyKey: errors[0].idempotencyKey });
-    for (const bucket of ["unknown", "c"]) equal((await db.counters(bucket).get("k")).value, 1);
+    for (const at of [0, 2]) await db.counters("c").update("k", increment(), { idempotencyKey: errors[at].idempotencyKey });
+    for (const [bucket, value] of [["unknown", 1], ["c", 2]]) equal((await db.counters(bucket).get("k")).value, value);
   },
 
   async watches(db, { url }) {

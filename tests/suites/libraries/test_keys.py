@@ -24,7 +24,7 @@ for step, argument in json.loads(sys.argv[1]):
         if step in ("time", "monotonic"):
             setattr(clocks, step, lambda read=getattr(clocks, step), by=argument: read() + by)
         elif step == "batch":
-            db.batch([maps.prepare_update("k", {}), maps.prepare_update("k", {})])
+            db.batch([maps.prepare_update("k", {}), db.maps("c").prepare_update("k", {})])
         else:
             maps.update("k", {}, idempotency_key=argument)
     except ombak.OmbakError as error:
@@ -40,7 +40,7 @@ for (const [step, argument] of JSON.parse(process.argv[1])) {
   const clock = { time: Date, monotonic: performance }[step];
   const read = clock?.now.bind(clock);
   if (clock) clock.now = () => read() + 1000 * argument;
-  else if (step === "batch") await db.batch([maps.prepareUpdate("k", {}), maps.prepareUpdate("k", {})]);
+  else if (step === "batch") await db.batch([maps.prepareUpdate("k", {}), db.maps("c").prepareUpdate("k", {})]);
   else await maps.update("k", {}, { idempotencyKey: argument }).catch((it) => console.log(it.name, it.code, it.idempotencyKey));
 }
 """

@@ -11,6 +11,7 @@ import ombak
 import pytest
 from ombak import (
     add,
+    append,
     exists,
     field,
     increment,
@@ -266,6 +267,19 @@ def test_batches_and_listings_have_any_size_and_any_keys(db):
     assert list(maps.keys(prefix="a/b%2F +&")) == ["a/b%2F +&;#"]
 
 
+def test_a_batch_shares_requests_between_repeated_keys_and_alternating_buckets(connect, proxy):
+    requests = []
+    db = connect(proxy.url)
+    proxy.fault = lambda direction, data: requests.append(data) if data.startswith(b"POST ") else None
+    writes = [db.maps("ab"[n % 2]).prepare_update("k", {"seen": append(n), "last": n}) for n in range(300)]
+    writes[7] = db.maps("b").prepare_delete("k", require=field("last").equals(0))
+    with pytest.raises(ombak.BatchError) as failed:
+        db.batch(writes)
+    assert [at for at, error in enumerate(failed.value.errors) if error] == [7]
+    assert len(requests) == 4
+    assert db.maps("a").get("k") == {"seen": list(range(0, 300, 2)), "last": 298}
+
+
 def test_deadlines_and_search(db):
     maps = db.maps("b")
     db.create_index("people")
@@ -374,13 +388,14 @@ def test_errors_tell_an_unknown_outcome_from_a_write_that_was_not_applied(connec
         with pytest.raises(ombak.OutcomeUnknown) as unknown:
             hasty.counters("b").update("k", increment())
         with pytest.raises(ombak.BatchError) as failed:
-            hasty.batch([hasty.counters(bucket).prepare_update("k", increment()) for bucket in "cd"])
-        assert [type(error) for error in failed.value.errors] == [ombak.OutcomeUnknown, ombak.NotApplied]
+            hasty.batch([hasty.counters(bucket).prepare_update("k", increment()) for bucket in "cdc"])
+        kinds = [type(error) for error in failed.value.errors]
+        assert kinds == [ombak.OutcomeUnknown, ombak.NotApplied, ombak.OutcomeUnknown]
         proxy.lose("response", 0)
         db = connect([dead_url, proxy.url])
-        for bucket, error in [("b", unknown.value), ("c", failed.value.errors[0])]:
+        for bucket, error in zip("bcc", [unknown.value, *failed.value.errors[::2]], strict=True):
             db.counters(bucket).update("k", increment(), idempotency_key=error.idempotency_key)
-            assert db.counters(bucket).get("k").value == 1
+        assert [db.counters(bucket).get("k").value for bucket in "bc"] == [1, 2]
 
 
 def test_a_watch_reconnects_and_fetches_large_objects(connect, proxy, server):

@@ -71,7 +71,8 @@ class Request:
     target: str
     expects: str | None = None
     """A member of the JSON that a successful response has. Without it, the response must have the status 204."""
-    body: str | None = None
+    body: str | Callable[[], str] | None = None
+    """A function is called when the outcome has its idempotency key."""
     headers: str = ""
     outcome: Outcome | None = None
     """Set for a write."""
@@ -220,7 +221,7 @@ class Session:
             head += f"Idempotency-Key: {request.outcome.key(server.clock)}\r\n"
         body = b""
         if request.body is not None:
-            body = request.body.encode()
+            body = (request.body() if callable(request.body) else request.body).encode()
             head += f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n"
         # The process may have been frozen, and the server may have forgotten the idempotency key since.
         if (seconds := deadline.left()) <= 0:

@@ -1,7 +1,7 @@
 """Sends writes: alone, as a transaction or as a batch."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from . import _wire as wire
@@ -19,6 +19,8 @@ Require = Condition | Sequence[Condition] | None
 UNREAD: Any = ...
 BATCH_ITEMS_MAX = 1000
 _BATCH_BYTES_MAX = 8 << 20
+# The server applies the writes to one key one after another, which must not outlast the request's timeout.
+_BATCH_REPEATS_MAX = 100
 _SHARED_BODY_LENGTH_MAX = 4096
 _QUERY = "?final=true&document=true"
 _OF_METHOD = {"POST": "&ignore_absent=true", "PUT": "&keep_concurrent=true", "DELETE": ""}
@@ -122,43 +124,44 @@ def send_batch(session: Session, writes: Sequence[Write[Any]]) -> Steps[None]:
 
 
 def _send_chunks(session: Session, writes: Sequence[Write[Any]]) -> Steps[None]:
-    errors: list[OmbakError | None] = []
+    errors: list[OmbakError | None] = [NotApplied("an earlier part of the batch has failed", "skipped")] * len(writes)
     for chunk in _chunks(writes):
         if not (yield from _send_chunk(session, chunk, errors)):
-            errors += [NotApplied("an earlier part of the batch has failed", "skipped")] * (len(writes) - len(errors))
             break
     if failed := [error for error in errors if error]:
         raise BatchError(f"{len(failed)} of {len(writes)} writes have failed, the first with: {failed[0]}", errors)
 
 
-_Entry = tuple[Write[Any], str]
-"""A write and its JSON."""
+_Entry = tuple[int, Write[Any], str, bool]
+"""A write's position in the batch, the write, its JSON, and whether its request already has a write to its key."""
 
 
-def _chunks(writes: Sequence[Write[Any]]) -> list[list[_Entry]]:
-    """A request names each key only once, so that a retry cannot reorder the writes to a key.
-
-    Its writes can then share an idempotency key, which the server tracks per object.
-    """
-    chunks: list[dict[str, _Entry]] = []
-    bucket = None
-    total = 0
-    for write in writes:
-        json = write._entry(write._idempotency_key)
-        size = len(json) if json.isascii() else len(json.encode())
-        is_full = bucket != write._place.prefix or len(chunks[-1]) == BATCH_ITEMS_MAX or total + size > _BATCH_BYTES_MAX
-        if is_full or write._key in chunks[-1]:
-            chunks.append({})
-            bucket = write._place.prefix
-            total = 0
-        chunks[-1][write._key] = write, json
-        total += size
-    return [list(chunk.values()) for chunk in chunks]
+def _chunks(writes: Sequence[Write[Any]]) -> Iterator[list[_Entry]]:
+    """Divides a batch into requests. Each has one bucket, whose writes keep their order."""
+    buckets: dict[str, list[int]] = {}
+    for at, write in enumerate(writes):
+        buckets.setdefault(write._place.prefix, []).append(at)
+    for positions in buckets.values():
+        chunk: list[_Entry] = []
+        keys: set[str] = set()
+        total = 0
+        for at in positions:
+            write = writes[at]
+            json = write._entry(write._idempotency_key)
+            size = len(json) if json.isascii() else len(json.encode())
+            is_full = len(chunk) == BATCH_ITEMS_MAX or len(chunk) - len(keys) == _BATCH_REPEATS_MAX
+            if chunk and (is_full or total + size > _BATCH_BYTES_MAX):
+                yield chunk
+                chunk, keys, total = [], set(), 0
+            chunk.append((at, write, json, write._key in keys))
+            keys.add(write._key)
+            total += size
+        yield chunk
 
 
 def _send_chunk(session: Session, entries: list[_Entry], errors: list[OmbakError | None]) -> Steps[bool]:
-    """Appends the result of each write to `errors`. Returns whether later writes may follow."""
-    writes, texts = zip(*entries, strict=True)
+    """Stores the result of each write in `errors`. Returns whether later writes may follow."""
+    writes = [write for _, write, _, _ in entries]
     outcome = Outcome(is_keyed=True)
     results: dict[int, OmbakError | None] = {}
 
@@ -176,14 +179,21 @@ def _send_chunk(session: Session, entries: list[_Entry], errors: list[OmbakError
                 results[index] = error
         return transient
 
+    def own_key(at: int, write: Write[Any], is_repeat: bool) -> str | None:
+        """The server tracks the request's idempotency key per object, so only a repeat needs another one."""
+        return write._idempotency_key or (f"{outcome.idempotency_key}-{at}" if is_repeat else None)
+
+    def body() -> str:
+        texts = [write._entry(own_key(at, write, True)) if is_repeat else json for at, write, json, is_repeat in entries]
+        return f'{{"writes":[{",".join(texts)}]}}'
+
     target = f"{writes[0]._place.prefix}/write{_BATCH_QUERY}"
-    body = f'{{"writes":[{",".join(texts)}]}}'
     failure = None
     try:
         yield from session.send(Request("POST", target, "results", body, outcome=outcome, review=review))
     except OmbakError as error:
         failure = error.__cause__ if isinstance(error.__cause__, OmbakError) else error
-    for index, write in enumerate(writes):
+    for index, (at, write, _, is_repeat) in enumerate(entries):
         result = results.get(index, failure)
-        errors.append(result and outcome.conclude(result, write._idempotency_key))
+        errors[at] = result and outcome.conclude(result, own_key(at, write, is_repeat))
     return failure is None
