@@ -10,7 +10,7 @@ use crate::conductor::End;
 use crate::disk;
 use crate::jobs::{
     Job, administration, batches, changes, consistent, copies, deadlines, field_indexes, import, layouts, monitors,
-    parts, properties, queries, queues, readers, removals, sales, search, space, transactions, watches,
+    parts, properties, queries, queues, readers, removals, rewrites, sales, search, space, transactions, watches,
 };
 use crate::ledger::{Family, Rhythm, TIMED};
 use crate::model::{MIB, Shape};
@@ -119,6 +119,7 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
         entry("parts", Job(job(1000, parts::read)),
             "GET KEY/value, GET KEY/fields, GET KEY/members, GET KEY/members/{member}, GET KEY/count, ombak inspect"),
         entry("queues", Job(job(2000, queues::drain)), ""),
+        entry("rewrites", Job(job(2000, rewrites::rewrite)), ""),
         entry("crowds", Job(job(4000, readers::crowd)), ""),
         entry("slow-readers", Job(job(4000, readers::slow)), ""),
         entry("pagers", Job(job(3000, readers::pagers)), ""),

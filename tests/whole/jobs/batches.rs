@@ -55,7 +55,9 @@ pub fn retry(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
             let failed = answer["results"].as_array().into_iter().flatten().find(|result| result["status"] != 204);
             failed.map(|result| Failure::new(result.to_string())).map_or(Ok(answer), Err)
         };
-        std::iter::from_fn(|| (!round.is_over()).then(|| round.attempt(ask))).flatten().next()
+        // A long outage ends the job before its short-lived keys expire.
+        let has_time = || !round.is_over() && UNIX_EPOCH.elapsed().unwrap().as_secs() + 120 < deadline_s;
+        std::iter::from_fn(|| has_time().then(|| round.attempt(ask))).flatten().next()
     };
     for number in (0..BATCHES).chain(0..BATCHES) {
         let key = if number % 2 == 0 { format!("until={deadline_s}:{number}") } else { number.to_string() };

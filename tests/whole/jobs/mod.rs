@@ -17,6 +17,7 @@ pub mod queries;
 pub mod queues;
 pub mod readers;
 pub mod removals;
+pub mod rewrites;
 pub mod sales;
 pub mod search;
 pub mod space;

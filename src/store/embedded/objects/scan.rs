@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 use super::cell_rows::CellRows;
 use super::floors::{floor_at, floors_above};
 use super::header::Header;
-use crate::domain::cell::{Cell, CellKey, Element, FieldName, Path};
+use crate::domain::cell::{Cell, CellKey, Element, FieldKind, FieldName, Path};
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
 use crate::domain::dot::{Dot, Time};
@@ -114,39 +114,46 @@ pub(super) fn scan_for(
     header: &Header,
     selections: &[Selection],
 ) -> Result<Option<Vec<Cell>>, StoreError> {
-    const SELECTIONS_MIN: usize = 32;
-    /// The lookups for one selection take longer than a scan of so many bytes, or of so many rows.
+    /// The lookups for one selection take longer than a scan of so many bytes.
     const SELECTION_BYTES: usize = 1024;
-    const NAME_ROWS: usize = 20;
-    const KEY_ROWS: usize = 4;
+    /// The lookup of one cell takes longer than a scan of so many rows.
+    const CELL_ROWS: usize = 4;
+    /// Fewer lookups do not repay the start of a scan.
+    const LOOKUPS_MIN: usize = 160;
+    /// Each cell that is found allows more rows. So the scan ends early if the update changes little of the map.
+    const FIRST_ROWS: usize = 64;
 
     fn place(path: &Path) -> Option<(&[FieldName], &[u8])> {
         path.fields().split_last().map(|(last, map)| (map, &last.name[..]))
     }
     let count = selections.iter().filter(|selection| is_scanned_for(selection)).count();
-    if count < SELECTIONS_MIN {
+    let names = selections.iter().filter(|selection| matches!(selection, Selection::Name(_))).count();
+    let lookups = count + names * FieldKind::ALL.len();
+    if lookups < LOOKUPS_MIN {
         return Ok(None);
     }
-    let (mut by_place, mut rows_left) = (HashMap::<_, SmallVec<&Selection, 1>>::with_capacity(count), 0_usize);
+    let mut by_place = HashMap::<_, SmallVec<&Selection, 1>>::with_capacity(count);
     for selection in selections.iter().filter(|selection| is_scanned_for(selection)) {
         let (Selection::Name(path) | Selection::Key(CellKey { path, .. })) = selection else { continue };
-        rows_left += if let Selection::Name(_) = selection { NAME_ROWS } else { KEY_ROWS };
         by_place.entry(place(path)).or_default().push(selection);
     }
     let (mut scan, mut cells) = (LiveScan::new(view, header, Path::root(), None)?, Vec::with_capacity(2 * count));
-    let has_names = rows_left > count * KEY_ROWS;
-    let mut bytes_left = count * SELECTION_BYTES;
-    scan.rows.gate.bytes_max = bytes_left;
+    let (mut bytes_left, mut rows_left) = (count * SELECTION_BYTES, FIRST_ROWS);
+    scan.rows.gate = Gate { bytes_max: bytes_left, tombstones_left: lookups * CELL_ROWS, ..Gate::OPEN };
     let LiveScan { rows, filter } = &mut scan;
     let flow = rows.visit(|key, value| {
         let left = bytes_left.checked_sub(key.len() + value.len()).zip(rows_left.checked_sub(1));
         let Some(left) = left else { return Ok(ControlFlow::Break(())) };
         (bytes_left, rows_left) = left;
         if let Some(cell) = filter.live(key, value)?
-            && (has_names || !matches!(cell.element, BorrowedElement::Other(Element::Presence)))
+            && (names > 0 || !matches!(cell.element, BorrowedElement::Other(Element::Presence)))
             && let Some(wanted) = by_place.get(&place(cell.path))
         {
-            cells.extend(Some(cell.to_cell()?).filter(|cell| wanted.iter().any(|it| it.takes(&cell.key))));
+            let cell = cell.to_cell()?;
+            if wanted.iter().any(|selection| selection.takes(&cell.key)) {
+                rows_left += CELL_ROWS;
+                cells.push(cell);
+            }
         }
         Ok(ControlFlow::Continue(()))
     });
@@ -271,7 +278,7 @@ impl LivePages {
     /// Lets the next page have the large cell that was announced, and no larger one.
     fn begin_page(&mut self) -> Page {
         let gate = &mut self.scan.rows.gate;
-        *gate = Gate { bytes_max: gate.stopped_bytes.max(PAGE_BYTES), stopped_bytes: 0 };
+        *gate = Gate { bytes_max: gate.stopped_bytes.max(PAGE_BYTES), ..Gate::OPEN };
         Page::default()
     }
 

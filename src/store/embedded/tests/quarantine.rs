@@ -36,7 +36,7 @@ fn damaged(dir: &DirPath) -> (Tables, u64) {
 fn a_scan_goes_on_behind_a_damaged_block_without_older_versions() {
     let dir = tempfile::tempdir().unwrap();
     let set = damaged(dir.path()).0.current();
-    let mut rows = set.range(&Range::all());
+    let mut rows = set.range(&Range::all(), |_| true);
     let (rows, errors): (Vec<_>, Vec<_>) = iter::from_fn(|| rows.next().transpose()).partition(Result::is_ok);
     let readable = (0..3000).map(key).filter(|key| set.get(key).is_ok()).map(|key| Ok((key, "new".into())));
     assert_eq!((errors.len(), rows), (1, readable.collect()));

@@ -64,14 +64,46 @@ fn scans_of_a_rewritten_data_type_agree_with_a_sorted_map() {
     }
 }
 
+fn register(number: u64) -> CellKey {
+    let name = FieldName { name: format!("{number:05}").into(), kind: FieldKind::Register };
+    CellKey { path: Path::root().child(name), element: Element::Register }
+}
+
+fn assign(bench: &mut Bench, name: &ObjectName, keys: Vec<CellKey>, time: Time) {
+    let (dot, payload) = (Dot { actor: ACTOR, time }, Payload::Register(RegisterValue { assigned: time, value: None }));
+    let puts = keys.into_iter().map(|key| Cell { key, dot, payload: payload.clone() }).collect();
+    bench.write(name, Delta { dot, puts, floors: Vec::new() }).unwrap();
+    bench.flush();
+}
+
+#[test]
+fn an_update_of_a_small_part_of_a_map_scans_few_rows() {
+    const FIELDS: u64 = 10_000;
+    let (mut bench, name) = (Bench::new(), object("k"));
+    assign(&mut bench, &name, (0..FIELDS).map(register).collect(), Time(1));
+    let visited = |bench: &Bench, count| {
+        let selections: Vec<_> = (FIELDS - count..FIELDS).map(register).map(Selection::Key).collect();
+        VISITED_ROWS.set(0);
+        assert_eq!(read_cells(&bench.tree.view(), &name, &selections).unwrap().all().len() as u64, count);
+        VISITED_ROWS.get()
+    };
+    assert_eq!(visited(&bench, 100), 0);
+    assert!(visited(&bench, 1000) < 100);
+    let names: Vec<_> = (FIELDS - 1000..FIELDS).map(|number| Selection::Name(register(number).path)).collect();
+    VISITED_ROWS.set(0);
+    read_cells(&bench.tree.view(), &name, &names).unwrap();
+    assert!(VISITED_ROWS.get() < 100);
+
+    let mut rows = bench.tree.view().iter(Range::prefix(&PREFIX[..1]));
+    let deleted: ChangedRows = (0..9000).map(|_| (rows.next().unwrap().unwrap().0, None)).collect();
+    bench.tree.write(&bench.tree.active(), deleted, bench.position);
+    assert!(visited(&bench, 200) < 2000);
+}
+
 #[test]
 fn the_first_fetch_after_many_rewrites_reads_few_versions() {
     const FIELDS: u64 = 200;
     let (mut bench, name) = (Bench::new(), object("k"));
-    let register = |number: u64| CellKey {
-        path: Path::root().child(FieldName { name: format!("{number:03}").into(), kind: FieldKind::Register }),
-        element: Element::Register,
-    };
     for time in (1..=10).map(Time) {
         // One field is never rewritten.
         let keys: Vec<_> = (u64::from(time.0 > 1)..FIELDS).map(register).collect();
@@ -79,12 +111,7 @@ fn the_first_fetch_after_many_rewrites_reads_few_versions() {
         let seen = read_cells(&bench.tree.view(), &name, &selections).unwrap();
         assert_eq!(seen.all().len(), if time.0 > 1 { keys.len() } else { 0 });
         assert!(seen.all().iter().all(|cell| cell.dot.time.0 == time.0 - 1));
-
-        let (dot, payload) =
-            (Dot { actor: ACTOR, time }, Payload::Register(RegisterValue { assigned: time, value: None }));
-        let puts = keys.into_iter().map(|key| Cell { key, dot, payload: payload.clone() }).collect();
-        bench.write(&name, Delta { dot, puts, floors: Vec::new() }).unwrap();
-        bench.flush();
+        assign(&mut bench, &name, keys, time);
     }
     let visited = [(); 2].map(|()| {
         VISITED_ROWS.set(0);

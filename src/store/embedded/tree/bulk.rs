@@ -9,6 +9,7 @@ use std::mem;
 use std::ops::Bound;
 
 use bytes::Bytes;
+use lsm_tree::table::filter::standard_bloom::{Builder as Filter, StandardBloomFilterReader as FilterReader};
 
 use super::blocks::pinned_bytes;
 
@@ -22,6 +23,8 @@ const VALUE_HEAD_BYTES: usize = 5;
 const DOUBLED_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// This replaces the length of the value if the row is deleted.
 const DELETED: u32 = u32::MAX;
+/// The filter then lets about 2% of the absent keys pass.
+const FILTER_BITS_PER_KEY: f32 = 8.0;
 
 /// Rows in the order of their keys. Each key appears once.
 pub(crate) struct Bulk {
@@ -29,6 +32,8 @@ pub(crate) struct Bulk {
     bytes: Bytes,
     /// The first and the last key. Most look-ups are for keys outside this range.
     ends: Option<(Bytes, Bytes)>,
+    /// A Bloom filter of the keys. The bulks of one map overlap, and a lookup would otherwise search each of them.
+    filter: Vec<u8>,
     pub(crate) counts: Counts,
 }
 
@@ -212,10 +217,14 @@ impl BulkBuilder {
         }
         rows.slots.shrink_to_fit();
         bytes.shrink_to_fit();
-        let mut bulk = Bulk { rows, bytes: bytes.into(), ends: None, counts: Counts::default() };
+        let mut bulk = Bulk { rows, bytes: bytes.into(), ends: None, filter: Vec::new(), counts: Counts::default() };
         bulk.ends = bulk.key(0).zip(bulk.key(bulk.len().saturating_sub(1)));
+        let (mut filter, mut key) = (Filter::with_bpk(bulk.len().max(1), FILTER_BITS_PER_KEY), Vec::new());
         for slot in &bulk.rows.slots {
             let [shared, own] = bulk.rows.key(slot, &bulk.bytes);
+            shared.clone_into(&mut key);
+            key.extend_from_slice(own);
+            filter.set_with_hash(Filter::get_hash(&key));
             match slot.value_own {
                 DELETED => {
                     bulk.counts.deleted += 1;
@@ -228,6 +237,7 @@ impl BulkBuilder {
                 }
             }
         }
+        bulk.filter = filter.build();
         bulk
     }
 }
@@ -242,6 +252,7 @@ impl Bulk {
     pub(crate) fn size_bytes(&self) -> usize {
         size_of::<Self>()
             + self.bytes.len()
+            + self.filter.capacity()
             + self.rows.slots.capacity() * size_of::<Slot>()
             + self.rows.bases.capacity() * size_of::<Base>()
     }
@@ -274,7 +285,9 @@ impl Bulk {
 
     /// The value of a row in this bulk. The inner `None` means that the row is deleted.
     pub(crate) fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
-        if self.is_apart(Bound::Included(key), Bound::Included(key)) {
+        if self.is_apart(Bound::Included(key), Bound::Included(key))
+            || FilterReader::new(&self.filter).is_ok_and(|filter| !filter.contains_hash(Filter::get_hash(key)))
+        {
             return None;
         }
         let compare = |slot: &Slot| compare(self.rows.key(slot, &self.bytes), [key, &[]]);

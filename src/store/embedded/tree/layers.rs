@@ -10,6 +10,7 @@ use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use lsm_tree::Table;
 
 use super::changes::{ChangedRow, Changes};
 use super::counts::Counters;
@@ -260,12 +261,11 @@ impl TreeView {
         let object =
             self.object.borrow().as_ref().filter(|_| bound_key(&range.start).is_some_and(row_key::is_cell)).cloned();
         let data_type = shadowed::data_type_of(&range);
-        let is_shadowed =
-            |table| data_type.is_some_and(|(prefix, _)| self.garbage().shadowed.contains(prefix, table, self.sequence));
+        let is_shadowed = data_type.map(|(prefix, _)| self.garbage().shadowed.of(prefix, self.sequence));
         TreeRows {
             layers: self.layers.clone(),
             sequence: self.sequence,
-            stored: self.layers.stored.range_among(&range, |table| !is_shadowed(table)),
+            stored: self.layers.stored.range(&range, |table| !is_shadowed.as_ref().is_some_and(|it| it(table))),
             whole_data_type: data_type.and_then(|(prefix, is_whole)| is_whole.then_some(prefix)),
             is_memory_newer: self.layers.frozen.is_none(),
             next_stored: None,
@@ -366,10 +366,12 @@ pub(crate) struct Gate {
     pub(crate) bytes_max: usize,
     /// The size of the value at which the scan has stopped, or else zero.
     pub(crate) stopped_bytes: usize,
+    /// The scan also breaks after it has stepped over this many tombstones.
+    pub(crate) tombstones_left: usize,
 }
 
 impl Gate {
-    pub(crate) const OPEN: Self = Self { bytes_max: usize::MAX, stopped_bytes: 0 };
+    pub(crate) const OPEN: Self = Self { bytes_max: usize::MAX, stopped_bytes: 0, tombstones_left: usize::MAX };
 }
 
 /// Rows whose reader may rest for long between two of them.
@@ -504,7 +506,8 @@ impl TreeRows {
     /// At the end of the scan, notes the tables that later scans can skip.
     fn note_shadowed_tables(&mut self) {
         let Some(prefix) = self.whole_data_type.take() else { return };
-        let tables = self.stored.unneeded_tables();
+        let of_run = |run: usize| self.layers.stored.runs[run].tables_of(&Range::prefix(&prefix));
+        let tables: Vec<_> = self.stored.unneeded_runs().flat_map(of_run).map(Table::id).collect();
         if !tables.is_empty() {
             self.layers.garbage.shadowed.add(prefix, &tables, self.sequence);
             // The next scan shows whether the object still needs a cleanup.
@@ -577,7 +580,12 @@ impl TreeRows {
                     *target = self.deleted_run.add(&key, &layers.empty_ranges, self.sequence, &mut self.seen);
                     let is_long = self.deleted_run.rows > JUMP_ROWS;
                     *(if is_long { &mut self.waste.once } else { &mut self.waste.repeated }) += 1;
-                    if self.yields_deleted { visit(key, key.part(&[])) } else { Ok(ControlFlow::Continue(())) }
+                    self.gate.tombstones_left = self.gate.tombstones_left.saturating_sub(1);
+                    match (self.yields_deleted, self.gate.tombstones_left) {
+                        (true, _) => visit(key, key.part(&[])),
+                        (false, 0) => Ok(ControlFlow::Break(())),
+                        (false, _) => Ok(ControlFlow::Continue(())),
+                    }
                 }
                 (Err(error), _) => Err(error),
             };

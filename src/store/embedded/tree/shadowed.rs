@@ -24,8 +24,10 @@ pub(super) type Prefix = [u8; PREFIX_BYTES];
 pub(crate) struct ShadowedTables(RwLock<HashMap<(Prefix, u64), SequenceNumber>>);
 
 impl ShadowedTables {
-    pub(super) fn contains(&self, prefix: Prefix, table: u64, sequence: SequenceNumber) -> bool {
-        self.0.read().get(&(prefix, table)).is_some_and(|since| *since <= sequence)
+    /// Returns a test of whether a table is shadowed for one data type. The test holds a read lock.
+    pub(super) fn of(&self, prefix: Prefix, sequence: SequenceNumber) -> impl Fn(u64) -> bool {
+        let notes = self.0.read();
+        move |table| notes.get(&(prefix, table)).is_some_and(|since| *since <= sequence)
     }
 
     pub(super) fn add(&self, prefix: Prefix, tables: &[u64], sequence: SequenceNumber) {

@@ -129,23 +129,18 @@ impl TableSet {
         Ok(None)
     }
 
-    #[cfg(test)]
-    pub(crate) fn range(&self, range: &Range) -> TableRows {
-        self.range_among(range, |_| true)
-    }
-
     /// The rows of a range in order, from the tables whose numbers `is_read` accepts. Of a large value, they have only the
     /// [head](Head).
-    pub(super) fn range_among(&self, range: &Range, is_read: impl Fn(u64) -> bool) -> TableRows {
+    pub(crate) fn range(&self, range: &Range, is_read: impl Fn(u64) -> bool) -> TableRows {
         self.rows(pieces::before_pieces(range).as_ref().unwrap_or(range), is_read)
     }
 
     fn rows(&self, range: &Range, is_read: impl Fn(u64) -> bool) -> TableRows {
         let mut sources = Vec::new();
-        for run in &self.runs {
+        for (index, run) in self.runs.iter().enumerate() {
             let tables: Vec<_> = run.tables_of(range).iter().filter(|table| is_read(table.id())).cloned().collect();
             if !tables.is_empty() {
-                sources.push(Source::new(tables, range));
+                sources.push(Source::new(index, tables, range));
             }
         }
         TableRows { sources, last_source: 0, is_begun: false, damaged: self.damaged.clone(), old_versions: 0 }
@@ -175,8 +170,8 @@ struct Source {
     next: Option<InternalValue>,
     /// Rows that cannot be read, and come next.
     gap: Option<Gap>,
-    /// The numbers of all its tables, until one of their rows [is needed](TableRows::note_needed).
-    unneeded: Vec<u64>,
+    /// The index of the run, until one of its rows [is needed](TableRows::note_needed).
+    unneeded_run: Option<usize>,
 }
 
 /// A part of a table that cannot be read.
@@ -188,12 +183,11 @@ struct Gap {
 }
 
 impl Source {
-    fn new(mut tables: Vec<Table>, range: &Range) -> Self {
+    fn new(run: usize, mut tables: Vec<Table>, range: &Range) -> Self {
         tables.reverse();
         let (start, end) = range.bounds();
-        let (range, unneeded) =
-            ((start.map(Slice::from), end.map(Slice::from)), tables.iter().map(Table::id).collect());
-        Self { range, tables, versions: None, next: None, gap: None, unneeded }
+        let range = (start.map(Slice::from), end.map(Slice::from));
+        Self { range, tables, versions: None, next: None, gap: None, unneeded_run: Some(run) }
     }
 
     /// Reads the next row, or finds a gap.
@@ -285,12 +279,12 @@ impl TableRows {
     /// Notes that the last row that was returned may be the latest version.
     #[inline]
     pub(super) fn note_needed(&mut self) {
-        self.sources[self.last_source].unneeded.clear();
+        self.sources[self.last_source].unneeded_run = None;
     }
 
-    /// The numbers of the tables from which no row was needed.
-    pub(super) fn unneeded_tables(&self) -> Vec<u64> {
-        self.sources.iter().flat_map(|source| &source.unneeded).copied().collect()
+    /// The indexes of the runs that were read, but from which no row was needed.
+    pub(super) fn unneeded_runs(&self) -> impl Iterator<Item = usize> {
+        self.sources.iter().filter_map(|source| source.unneeded_run)
     }
 
     /// Continues at `key`, which must be after all rows that were returned.

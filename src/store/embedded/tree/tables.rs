@@ -423,7 +423,7 @@ mod tests {
     }
 
     fn all(set: &TableSet) -> Vec<(Bytes, Bytes)> {
-        let mut rows = set.range(&Range::all());
+        let mut rows = set.range(&Range::all(), |_| true);
         std::iter::from_fn(|| rows.next().unwrap()).collect()
     }
 
@@ -478,7 +478,7 @@ mod tests {
         let set = tables.current();
         let numbers = |start: Bound<usize>, end: Bound<usize>| {
             let bound = |bound: Bound<usize>| bound.map(|number| key(number).to_vec());
-            let mut rows = set.range(&Range { start: bound(start), end: bound(end) });
+            let mut rows = set.range(&Range { start: bound(start), end: bound(end) }, |_| true);
             std::iter::from_fn(|| rows.next().unwrap()).map(|(key, _)| key).collect::<Vec<_>>()
         };
         let expected = |range: std::ops::Range<usize>| range.map(key).collect::<Vec<_>>();
@@ -496,7 +496,7 @@ mod tests {
         let tables = Tables::open(dir.path(), CACHE_BYTES).unwrap();
         tables.flush(put(0..5000, "before").into_iter()).unwrap();
         let set = tables.current();
-        let mut begun = set.range(&Range::all());
+        let mut begun = set.range(&Range::all(), |_| true);
         assert_eq!(begun.next().unwrap().unwrap().0, key(0));
         for _ in 0..NEW_RUNS_MERGED {
             tables.flush(put(0..5000, "after").into_iter()).unwrap();
