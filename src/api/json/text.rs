@@ -20,7 +20,7 @@ pub(super) struct Encoded<'a> {
 }
 
 enum Form<'a> {
-    Text(&'a [u8]),
+    Text(&'a str),
     Ascii(&'a str),
     Base64(&'a [u8]),
 }
@@ -36,11 +36,11 @@ impl<'a> Encoded<'a> {
     }
 
     fn extended(value: &'a [u8], offset: usize) -> Self {
-        if std::str::from_utf8(value).is_ok() {
+        if let Ok(text) = std::str::from_utf8(value) {
             let size_bytes = text_bytes(value);
             let is_short = offset + size_bytes <= COMPACT_FROM_BYTES;
             if is_short || size_bytes <= (value.len() * 7 / 4).max(base64_bytes(value)) {
-                return Self { form: Form::Text(value), size_bytes };
+                return Self { form: Form::Text(text), size_bytes };
             }
         }
         Self { form: Form::Base64(value), size_bytes: base64_bytes(value) }
@@ -51,7 +51,7 @@ impl<'a> Encoded<'a> {
             out.reserve_exact(self.size_bytes + SPARE_BYTES);
         }
         let mut value = match self.form {
-            Form::Text(text) => return push_text(out, text),
+            Form::Text(text) => return push_str(out, text),
             Form::Ascii(text) => return push_ascii(out, text),
             Form::Base64(value) => value,
         };
@@ -64,12 +64,13 @@ impl<'a> Encoded<'a> {
 
 /// The size of what [`push_text`] appends for UTF-8.
 pub(super) fn text_bytes(value: &[u8]) -> usize {
-    let escaped = |byte: u8| match byte {
-        b'"' | b'\\' | 8 | b'\t' | b'\n' | 12 | b'\r' => 2,
-        ..b' ' => 6,
-        _ => 1,
+    // Without branches and with narrow sums, the compiler uses vector instructions.
+    let added = |byte: u8| {
+        let has_letter = (8..=13).contains(&byte) & (byte != 11);
+        u16::from(has_letter | (byte == b'"') | (byte == b'\\')) + 5 * u16::from((byte < b' ') & !has_letter)
     };
-    2 + value.iter().copied().map(escaped).sum::<usize>()
+    let of_chunk = |chunk: &[u8]| usize::from(chunk.iter().copied().map(added).sum::<u16>());
+    2 + value.len() + value.chunks(4096).map(of_chunk).sum::<usize>()
 }
 
 fn base64_bytes(value: &[u8]) -> usize {
@@ -78,8 +79,12 @@ fn base64_bytes(value: &[u8]) -> usize {
 
 /// Appends a text in quotes. It must be UTF-8.
 pub(crate) fn push_text(out: &mut Vec<u8>, bytes: &[u8]) {
+    push_str(out, &String::from_utf8_lossy(bytes));
+}
+
+fn push_str(out: &mut Vec<u8>, text: &str) {
     // Writes to memory never fail.
-    let _ = serde_json::to_writer(&mut *out, &String::from_utf8_lossy(bytes));
+    let _ = serde_json::to_writer(out, text);
 }
 
 /// Appends a text in quotes, with Riak's escapes.

@@ -125,7 +125,8 @@ impl Leaf {
     /// Appends the value as JSON.
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
         let (head, text, tail) = match self {
-            Self::String(text) => ("", String::from_utf8_lossy(text), ""),
+            // This is many times as fast as `String::from_utf8_lossy`.
+            Self::String(text) => ("", encoding_rs::UTF_8.decode_without_bom_handling(text).0, ""),
             Self::Time(text) => (r#"{"$time":"#, String::from_utf8_lossy(text), "}"),
             Self::Bytes(bytes) => (r#"{"$bytes":"#, BASE64_STANDARD.encode(bytes).into(), "}"),
             _ => return out.extend_from_slice(self.content()),
