@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # soak.sh SECONDS [INTERVAL] : writes through a library at the highest rate, to a bucket with a TTL, with the default
 # settings. It fails if the server refuses a request, even one that a retry would have saved. It prints a line for each
-# INTERVAL (default: 60 seconds). All columns should level off.
+# INTERVAL (default: 60 seconds). All columns should level off, except that each interval starts a new client, whose
+# first calls add ordinary idempotency keys.
 #   INTERFACE   node (default), python or async      WORKLOAD   map (default), transaction or batch
 #   CALLERS     default: 64                          TTL        default: 60s
 #   KEYS        default: 10^12, so that nearly every write creates a map. With few keys, writes move deadlines instead
