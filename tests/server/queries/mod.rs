@@ -31,6 +31,24 @@ fn the_model_finds_entries_that_a_write_or_a_build_omits() {
 }
 
 #[test]
+fn a_directory_with_indexes_passes_a_check_and_keeps_them_through_a_repair() {
+    let (dir, random) = (tempfile::tempdir().unwrap(), &mut Rng::with_seed(seed()));
+    let data = dir.path().join("data");
+    let mut server = Server::start_on(&data, &[]);
+    declare(&server, indexes());
+    fill(&server, random);
+    for commands in [&["check", "repair"][..], &["check"]] {
+        server.signal("TERM");
+        assert!(server.wait().success());
+        commands.iter().for_each(|command| drop(server.printed(&[command])));
+        server = Server::start_on(&data, &[]);
+        server.warnings();
+        wait_for_indexes(&server);
+        first_error(&server, "", random).unwrap();
+    }
+}
+
+#[test]
 fn a_query_that_would_read_too_many_maps_names_the_index_that_it_needs() {
     let server = Server::start();
     let client = &mut Client::of(&server);

@@ -27,5 +27,7 @@ pub fn query(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     assert_eq!(ranks, (0..KEYS).rev().collect::<Json>(), "{page}");
     let printed = place.run(&["query", &format!("maps/{OWN}queries"), &asked])?;
     assert_eq!(String::from_utf8_lossy(&printed).lines().count(), KEYS as usize);
+    // `ombak check` finds the entries of this map at the end of the round.
+    write(place, "POST", &format!("{bucket}/keys/kept?document=true"), &json!({ "update": { "run": "none" } }))?;
     (0..KEYS).try_for_each(|number| write(place, "DELETE", &path(number), &json!({})).map(drop))
 }

@@ -39,6 +39,9 @@ pub(super) struct Audit<'a> {
     hasher: RandomState,
     /// The number of rows that were missing, wrong or without an owner, and follow from other rows.
     derived: u64,
+    /// The audit does not compare the entries of indexes on fields with their maps. A repair deletes all of them, and
+    /// the next start builds them again.
+    pub(super) deletes_field_entries: bool,
 }
 
 impl<'a> Audit<'a> {
@@ -48,7 +51,8 @@ impl<'a> Audit<'a> {
         observer: &'a dyn Observer,
         mend: &'a mut Mend<'a>,
     ) -> Self {
-        Self { view, gaps, observer, mend, owned: HashSet::new(), hasher: RandomState::new(), derived: 0 }
+        let (owned, hasher) = Default::default();
+        Self { view, gaps, observer, mend, owned, hasher, derived: 0, deletes_field_entries: false }
     }
 
     /// Reads all rows. `partitions` counts if no row tells their number. Returns the number of rows that were mended
@@ -202,9 +206,8 @@ impl<'a> Audit<'a> {
         if self.owned.contains(&self.hasher.hash_one(row_key::owned_part(&row))) {
             return Ok(());
         }
-        // A repair deletes the entries of all indexes on fields, and the next start builds them again.
         if is_field_entry(&row, &value) {
-            return (self.mend)(row, None);
+            return if self.deletes_field_entries { (self.mend)(row, None) } else { Ok(()) };
         }
         // The row of a change still has the name of an Atomix key that is lost.
         if let (Ok(partition), Ok(key)) = (row_key::parse_map_partition(&row), decode_pointer(value))

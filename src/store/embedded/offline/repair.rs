@@ -176,7 +176,11 @@ fn rebuild(
         if is_full { flush(&tree, &mut active, position, false) } else { Ok(()) }
     };
     let gaps: Vec<_> = salvage.gaps().cloned().collect();
-    Audit::new(&tree.view_of_tables(), &gaps, report, &mut mend).run(options.partitions)?;
+    let view = tree.view_of_tables();
+    let mut audit = Audit::new(&view, &gaps, report, &mut mend);
+    audit.deletes_field_entries = true;
+    audit.run(options.partitions)?;
+    drop(view);
     for mut state in maps::read::partitions(&tree.view())? {
         let row = row_key::map_numbers(state.partition);
         if !is_log_whole || !is_certain(&row) {
