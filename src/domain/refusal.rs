@@ -20,6 +20,7 @@ pub(crate) enum Reason {
     OverLimit,
     Conflict,
     WrongType,
+    Duplicate,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -51,7 +52,9 @@ impl Reason {
             Self::Exists => Some(Unmet::Matches(Version::default())),
             Self::Stale => Some(Unmet::Stale),
             Self::OtherTtl => Some(Unmet::OtherTtl),
-            Self::Invalid | Self::NotPresent | Self::OverLimit | Self::Conflict | Self::WrongType => None,
+            Self::Invalid | Self::NotPresent | Self::OverLimit | Self::Conflict | Self::WrongType | Self::Duplicate => {
+                None
+            }
         }
     }
 
@@ -68,14 +71,15 @@ impl Reason {
             Self::OverLimit => 134,
             Self::Conflict => 135,
             Self::WrongType => 136,
+            Self::Duplicate => 137,
         }
     }
 
     fn from_number(number: u8) -> Self {
         use Reason::{
-            Changed, Condition, Conflict, Exists, Invalid, NotPresent, OtherTtl, OverLimit, Stale, WrongType,
+            Changed, Condition, Conflict, Duplicate, Exists, Invalid, NotPresent, OtherTtl, OverLimit, Stale, WrongType,
         };
-        let known = [Changed, Exists, Stale, OtherTtl, Invalid, NotPresent, OverLimit, WrongType];
+        let known = [Changed, Exists, Stale, OtherTtl, Invalid, NotPresent, OverLimit, WrongType, Duplicate];
         match known.into_iter().find(|reason| reason.number() == number) {
             Some(reason) => reason,
             None if usize::from(number) < CONDITIONS_MAX => Condition(number),
@@ -108,7 +112,7 @@ mod tests {
 
     #[test]
     fn a_refusal_is_recognized_only_for_its_request() {
-        for number in (0..100).chain(128..=135) {
+        for number in (0..100).chain(128..=137) {
             let refusal = FinalRefusal { entry: 99, reason: Reason::from_number(number) };
             assert_eq!(refusal.reason.number(), number);
             assert_eq!(FinalRefusal::decode(refusal.fingerprint(7), 7), Some(refusal));

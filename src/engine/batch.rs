@@ -102,8 +102,10 @@ pub(crate) struct Batch<'a, W: BatchWrites> {
 struct Sequence<E> {
     /// The number of those that have no idempotency key of their own.
     length: u32,
-    /// The error for all remaining writes.
+    /// The error for the remaining ones among them, if the batch's idempotency key was misused.
     refusal: OnceLock<E>,
+    /// The error for all remaining writes, if the server has failed.
+    failure: OnceLock<E>,
 }
 
 impl<'a, W: BatchWrites> Batch<'a, W> {
@@ -120,7 +122,7 @@ impl<'a, W: BatchWrites> Batch<'a, W> {
         }
         let mut sequences = HashMap::with_capacity_and_hasher(entries.len(), Default::default());
         let number = |entry: BatchEntry| {
-            let new = Sequence { length: 0, refusal: OnceLock::new() };
+            let new = Sequence { length: 0, refusal: OnceLock::new(), failure: OnceLock::new() };
             let sequence = sequences.entry(entry.key.clone()).or_insert(new);
             let number = sequence.length;
             sequence.length += u32::from(!entry.has_own_key);
@@ -189,11 +191,13 @@ impl<'a, W: BatchWrites> Batch<'a, W> {
     async fn run(&self, at: usize) -> Attempt<W::Error> {
         let (entry, number) = &self.entries[at];
         let sequence = &self.sequences[&entry.key];
-        // Misuse of the batch's idempotency key does not concern a write that has its own.
-        if let Some(error) = sequence.refusal.get().filter(|error| !entry.has_own_key || !error.is_rejection()) {
+        if let Some(error) = sequence.refusal.get().filter(|_| !entry.has_own_key).or(sequence.failure.get()) {
             return (Err(error.clone()), Receipt::default());
         }
-        let refuse_rest = |cause: &W::Error| _ = sequence.refusal.get_or_init(|| cause.for_later_writes());
+        let refuse_rest = |cause: &W::Error| {
+            let error = if cause.is_rejection() { &sequence.refusal } else { &sequence.failure };
+            error.get_or_init(|| cause.for_later_writes());
+        };
         let mut outcome = self.attempt(at).await;
         // A final refusal has used the key, as a placeholder would.
         let needs_placeholder = !entry.has_own_key

@@ -183,6 +183,8 @@ pub(crate) enum RefusedFor {
     Conflict,
     #[error("did not match the type of a stored value")]
     WrongType,
+    #[error("violated a unique index")]
+    Duplicate,
 }
 
 impl EngineError {
@@ -222,6 +224,7 @@ impl EngineError {
             | Self::KeyExpired
             | Self::RejectedInBatch
             | Self::RefusedBefore { fault: RefusedFor::Conflict } => ErrorClass::Conflict,
+            Self::RefusedBefore { fault: RefusedFor::Duplicate } => ErrorClass::Duplicate,
             Self::Query(error) => match error {
                 QueryError::NotMaps => ErrorClass::WrongType,
                 QueryError::WrongCursor | QueryError::NotForRiak { .. } | QueryError::ManyMembers { .. } => {

@@ -167,7 +167,7 @@ fn notice(store: &dyn Store, KeyLimits { retention, keys_max }: KeyLimits) -> Op
         name: "idempotency keys".to_owned(),
         text: format!("{count} of {keys_max}"),
         problem: Some(
-            "at the limit, writes with new keys fail: raise idempotency_keys_max, or lower idempotency_retention_ms"
+            "once the limit is reached, writes with new keys fail: raise idempotency_keys_max, or lower idempotency_retention_ms"
                 .to_owned(),
         ),
     })

@@ -175,7 +175,7 @@ export async function sendTransaction(
 
 export async function sendBatch(session: Session, writes: Write[]): Promise<void> {
   if (writes.some((write) => write.parts.method === null)) throw new TypeError("only a transaction can contain checks");
-  const skipped = new NotApplied("an earlier part of the batch has failed", "skipped");
+  const skipped = new NotApplied("not sent, because another request of the batch has failed", "skipped");
   const errors = writes.map((): OmbakError | null => skipped);
   await session.inOrder(turnOf(writes), async () => {
     for (const chunk of chunks(writes)) {
@@ -234,7 +234,9 @@ async function sendChunk(session: Session, entries: Entry[], errors: (OmbakError
       const error = result.error ? entries[index].write.explain(problem(result.error)) : null;
       if (error) outcome.note(error);
       if (error instanceof Unavailable) transient = error;
-      else if (results.get(index) !== null) results.set(index, error);
+      // A success stands, and a refusal is more certain than a later 503.
+      const isOpen = !results.has(index) || results.get(index) instanceof Unavailable;
+      if (isOpen || (results.get(index) && !(error instanceof Unavailable))) results.set(index, error);
     }
     return transient;
   };

@@ -112,11 +112,18 @@ pub(super) struct Problem {
     condition: Option<usize>,
     /// The position of the write that made a transaction fail.
     entry: Option<usize>,
+    outcome: Option<&'static str>,
 }
 
 impl Problem {
     pub(super) fn new(code: Code, detail: impl Display) -> Self {
-        Self { code, detail: detail.to_string(), severity: Severity::None, allowed: None, condition: None, entry: None }
+        let (detail, outcome) = (detail.to_string(), code.outcome());
+        Self { code, detail, severity: Severity::None, allowed: None, condition: None, entry: None, outcome }
+    }
+
+    /// The same problem, for a refusal that is stored under the idempotency key if the write has `final=true`.
+    pub(super) fn into_final(self) -> Self {
+        Self { outcome: Some("refused"), ..self }
     }
 
     pub(super) fn no_such_route() -> Self {
@@ -151,7 +158,7 @@ impl Problem {
     pub(super) fn json(&self) -> String {
         let Code(code, status) = self.code;
         let mut json = json!({ "title": status.canonical_reason(), "status": status.as_u16(), "code": code, "detail": self.detail });
-        if let Some(outcome) = self.code.outcome() {
+        if let Some(outcome) = self.outcome {
             json["outcome"] = outcome.into();
         }
         if let Some(index) = self.condition {
@@ -194,7 +201,8 @@ impl Problem {
             EngineError::Props(error) => props_reasons(error).join("; "),
             _ => error.with_setting(),
         };
-        Self { severity: error.severity(), ..Self::new(code, detail) }
+        let problem = Self { severity: error.severity(), ..Self::new(code, detail) };
+        if error.is_final_refusal() { problem.into_final() } else { problem }
     }
 }
 

@@ -346,7 +346,7 @@ fn final_reason(refusal: Result<&Unmet, &EngineError>) -> Option<Reason> {
         Err(EngineError::Update(UpdateError::MemberNotPresent(_) | UpdateError::FieldNotPresent(_))) => {
             Some(Reason::NotPresent)
         }
-        Err(EngineError::Store(StoreError::Duplicate(_))) => Some(Reason::Conflict),
+        Err(EngineError::Store(StoreError::Duplicate(_))) => Some(Reason::Duplicate),
         Err(EngineError::Store(StoreError::Incomparable { .. })) => Some(Reason::WrongType),
         Err(
             EngineError::UpdateLimit(_)
@@ -363,6 +363,13 @@ fn final_reason(refusal: Result<&Unmet, &EngineError>) -> Option<Reason> {
     }
 }
 
+impl EngineError {
+    /// Whether every attempt with the same idempotency key is refused too, if the write asks for final refusals.
+    pub(crate) fn is_final_refusal(&self) -> bool {
+        matches!(self, Self::RefusedBefore { .. }) || final_reason(Err(self)).is_some()
+    }
+}
+
 /// Repeats a final refusal.
 #[cold]
 fn refused_before(reason: Reason, conditions: &Conditions) -> Result<Unmet, EngineError> {
@@ -371,6 +378,7 @@ fn refused_before(reason: Reason, conditions: &Conditions) -> Result<Unmet, Engi
         Reason::NotPresent => RefusedFor::NotPresent,
         Reason::OverLimit => RefusedFor::OverLimit,
         Reason::WrongType => RefusedFor::WrongType,
+        Reason::Duplicate => RefusedFor::Duplicate,
         _ => RefusedFor::Conflict,
     };
     reason.unmet(conditions).ok_or(EngineError::RefusedBefore { fault })

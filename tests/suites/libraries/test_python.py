@@ -377,6 +377,28 @@ def test_a_refusal_is_final(db):
         maps.update("k", {"n": increment()})
 
 
+def test_a_lost_refusal_keeps_its_code(connect, proxy):
+    db = connect(proxy.url)
+    users, counters = db.maps("b"), db.counters("b")
+    users.configure(indexes={"email": {"fields": ["email"], "unique": True}})
+    users.update("ann", {"email": "taken"})
+    counters.update("k", increment(2**63 - 1))
+    for code, send in [("duplicate", lambda: users.update("bob", {"email": "taken"})),
+                       ("duplicate", lambda: db.transaction([users.prepare_update("bob", {"email": "taken"})])),
+                       ("conflict", lambda: counters.update("k", increment()))]:
+        proxy.lose("response", 1)
+        with pytest.raises(ombak.NotApplied) as failed:
+            send()
+        assert failed.value.code == code
+
+
+def test_each_unfinished_write_of_a_batch_has_its_own_error(connect, start):
+    db = connect(start(idempotency_keys_max="0").url, timeout=3)
+    with pytest.raises(ombak.BatchError) as failed:
+        db.batch([db.counters("b").prepare_update("k", increment()) for _ in range(2)])
+    assert ["skipped" in str(error) for error in failed.value.errors] == [False, True]
+
+
 def test_errors_tell_an_unknown_outcome_from_a_write_that_was_not_applied(connect, proxy):
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))

@@ -124,7 +124,8 @@ def send_batch(session: Session, writes: Sequence[Write[Any]]) -> Steps[None]:
 
 
 def _send_chunks(session: Session, writes: Sequence[Write[Any]]) -> Steps[None]:
-    errors: list[OmbakError | None] = [NotApplied("an earlier part of the batch has failed", "skipped")] * len(writes)
+    skipped = NotApplied("not sent, because another request of the batch has failed", "skipped")
+    errors: list[OmbakError | None] = [skipped] * len(writes)
     for chunk in _chunks(writes):
         if not (yield from _send_chunk(session, chunk, errors)):
             break
@@ -175,7 +176,9 @@ def _send_chunk(session: Session, entries: list[_Entry], errors: list[OmbakError
                 outcome.note(error)
             if isinstance(error, Unavailable):
                 transient = error
-            elif index not in results or results[index]:
+            # A success stands, and a refusal is more certain than a later 503.
+            is_open = index not in results or isinstance(results[index], Unavailable)
+            if is_open or (results[index] and not isinstance(error, Unavailable)):
                 results[index] = error
         return transient
 

@@ -160,7 +160,7 @@ impl Write {
 
 pub(super) fn refusal(unmet: Unmet, lacks_context: bool) -> Problem {
     match unmet {
-        Unmet::Stale if lacks_context => Problem::new(Code::CONFLICT, CONTEXT_REQUIRED),
+        Unmet::Stale if lacks_context => Problem::new(Code::CONFLICT, CONTEXT_REQUIRED).into_final(),
         unmet => unmet.into(),
     }
 }
