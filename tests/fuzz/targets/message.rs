@@ -112,5 +112,6 @@ fn write_update(update: &FieldUpdate, layout: Layout) -> MapUpdate {
         FieldOperation::Map(nested) => {
             MapUpdate { map_op: Some(write_map_op(nested, layout)), ..of(MapFieldType::Map) }
         }
+        FieldOperation::Typed(_) | FieldOperation::Edited(_) => panic!("only documents have typed values"),
     }
 }
