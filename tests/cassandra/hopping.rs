@@ -278,6 +278,8 @@ fn start(dir: &Path, keyspace: Option<&str>) -> Server {
         ("OMBAK_HTTP_LISTEN", "off"),
         // Otherwise answers would depend on the time.
         ("OMBAK_DELETE_MODE", "keep"),
+        // The client removes fields without a context. Otherwise answers would depend on a connection's earlier requests.
+        ("OMBAK_MAP_OP_LAYOUT", "released"),
     ];
     env.push(keyspace.as_ref().map_or(("OMBAK_STORE", "embedded"), |name| ("OMBAK_CASSANDRA_KEYSPACE", name)));
     let mut server = Server::start_with(&env);
