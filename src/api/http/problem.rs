@@ -112,18 +112,18 @@ pub(super) struct Problem {
     condition: Option<usize>,
     /// The position of the write that made a transaction fail.
     entry: Option<usize>,
-    outcome: Option<&'static str>,
+    is_final: bool,
 }
 
 impl Problem {
     pub(super) fn new(code: Code, detail: impl Display) -> Self {
-        let (detail, outcome) = (detail.to_string(), code.outcome());
-        Self { code, detail, severity: Severity::None, allowed: None, condition: None, entry: None, outcome }
+        let detail = detail.to_string();
+        Self { code, detail, severity: Severity::None, allowed: None, condition: None, entry: None, is_final: false }
     }
 
     /// The same problem, for a refusal that is stored under the idempotency key if the write has `final=true`.
     pub(super) fn into_final(self) -> Self {
-        Self { outcome: Some("refused"), ..self }
+        Self { is_final: true, ..self }
     }
 
     pub(super) fn no_such_route() -> Self {
@@ -158,7 +158,7 @@ impl Problem {
     pub(super) fn json(&self) -> String {
         let Code(code, status) = self.code;
         let mut json = json!({ "title": status.canonical_reason(), "status": status.as_u16(), "code": code, "detail": self.detail });
-        if let Some(outcome) = self.outcome {
+        if let Some(outcome) = self.is_final.then_some("refused").or(self.code.outcome()) {
             json["outcome"] = outcome.into();
         }
         if let Some(index) = self.condition {
