@@ -5,6 +5,7 @@
 //! write to an unused number. To detect this, a write runs only if all lower numbers are used by the same writes as in
 //! this batch. A rejected write would leave its number unused, so it stores a *placeholder* there if more writes follow.
 //! A retry of the rejected write finds the placeholder and fails, because it must not run after those later writes.
+//! For that reason, a rejected write with its own idempotency key stores a placeholder too, if the batch has a key.
 
 use std::sync::OnceLock;
 
@@ -55,6 +56,9 @@ pub(crate) trait BatchWrites: Sync {
 
     /// Identifies a write even if it is invalid.
     fn digest(&self, at: usize) -> u64;
+
+    /// The write's own idempotency key, if it has a valid one.
+    fn own_key(&self, at: usize) -> Option<IdempotencyKey>;
 }
 
 /// A front end's error for one write.
@@ -100,6 +104,8 @@ pub(crate) struct Batch<'a, W: BatchWrites> {
 
 /// The writes of a batch that go to one object.
 struct Sequence<E> {
+    /// The position of the last one in the batch.
+    last: usize,
     /// The number of those that have no idempotency key of their own.
     length: u32,
     /// The error for the remaining ones among them, if the batch's idempotency key was misused.
@@ -121,14 +127,15 @@ impl<'a, W: BatchWrites> Batch<'a, W> {
             key.batch = Some(entries.iter().fold(&mut Fingerprint::new(), |hash, it| hash.bytes(&it.key)).finish());
         }
         let mut sequences = HashMap::with_capacity_and_hasher(entries.len(), Default::default());
-        let number = |entry: BatchEntry| {
-            let new = Sequence { length: 0, refusal: OnceLock::new(), failure: OnceLock::new() };
+        let number = |(at, entry): (usize, BatchEntry)| {
+            let new = Sequence { last: at, length: 0, refusal: OnceLock::new(), failure: OnceLock::new() };
             let sequence = sequences.entry(entry.key.clone()).or_insert(new);
             let number = sequence.length;
+            sequence.last = at;
             sequence.length += u32::from(!entry.has_own_key);
             (entry, number)
         };
-        let entries = entries.into_iter().map(number).collect();
+        let entries = entries.into_iter().enumerate().map(number).collect();
         Self { engine, bucket, writes, entries, sequences, guarantees, stops_on_failure, done: 0, failed: None }
     }
 
@@ -189,20 +196,22 @@ impl<'a, W: BatchWrites> Batch<'a, W> {
 
     /// Makes a write, and stores a placeholder if it is rejected in the middle of its sequence.
     async fn run(&self, at: usize) -> Attempt<W::Error> {
-        let (entry, number) = &self.entries[at];
+        let (entry, _) = &self.entries[at];
         let sequence = &self.sequences[&entry.key];
         if let Some(error) = sequence.refusal.get().filter(|_| !entry.has_own_key).or(sequence.failure.get()) {
             return (Err(error.clone()), Receipt::default());
         }
         let refuse_rest = |cause: &W::Error| {
-            let error = if cause.is_rejection() { &sequence.refusal } else { &sequence.failure };
-            error.get_or_init(|| cause.for_later_writes());
+            if !cause.is_rejection() {
+                sequence.failure.get_or_init(|| cause.for_later_writes());
+            } else if !entry.has_own_key {
+                sequence.refusal.get_or_init(|| cause.for_later_writes());
+            }
         };
         let mut outcome = self.attempt(at).await;
         // A final refusal has used the key, as a placeholder would.
-        let needs_placeholder = !entry.has_own_key
-            && self.guarantees.idempotency_key.is_some()
-            && number + 1 < sequence.length
+        let needs_placeholder = self.guarantees.idempotency_key.is_some()
+            && at < sequence.last
             && !self.stops_on_failure
             && !outcome.1.has_final_refusal;
         let Some(error) = failure(&outcome) else { return outcome };
@@ -236,7 +245,8 @@ impl<'a, W: BatchWrites> Batch<'a, W> {
     }
 
     async fn store_placeholder(&self, at: usize) -> Result<(), EngineError> {
-        let guarantees = Guarantees { idempotency_key: self.derived_key(at), ..Guarantees::default() };
+        let idempotency_key = self.derived_key(at).or_else(|| self.writes.own_key(at));
+        let guarantees = Guarantees { idempotency_key, ..Guarantees::default() };
         self.engine.store_placeholder(&self.name(at), &guarantees, self.writes.digest(at)).await
     }
 

@@ -366,7 +366,7 @@ fn final_reason(refusal: Result<&Unmet, &EngineError>) -> Option<Reason> {
 impl EngineError {
     /// Whether every attempt with the same idempotency key is refused too, if the write asks for final refusals.
     pub(crate) fn is_final_refusal(&self) -> bool {
-        matches!(self, Self::RefusedBefore { .. }) || final_reason(Err(self)).is_some()
+        matches!(self, Self::RefusedBefore { .. } | Self::RejectedInBatch) || final_reason(Err(self)).is_some()
     }
 }
 

@@ -138,6 +138,7 @@ fn a_changed_batch_counts_nothing_twice() {
     let (one, ten, own_key) = (r#""increment":1"#, r#""increment":10"#, r#""increment":5,"idempotency_key":"y""#);
     let (malformed, unmet) = (r#""increment":1,"if_match":"x""#, r#""increment":100,"if_match":"\"x\"""#);
     let (if_present, reordered) = (r#""increment":100,"if_match":"*""#, r#""if_match": "*", "increment": 100"#);
+    let own_if_present = r#""increment":100,"if_match":"*","idempotency_key":"y""#;
     for (name, writes, expected) in [
         ("longer", &[one][..], "204 = 1"),
         ("longer", &[ten, one], "422 422 = 1"),
@@ -154,6 +155,12 @@ fn a_changed_batch_counts_nothing_twice() {
         ("met-later", &[reordered, one], "409 replayed = 1"),
         ("deleted-later", &[r#""delete":true,"if_match":"*""#, one], "412 204 = 1"),
         ("deleted-later", &[r#""delete":true,"if_match":"*""#, one], "409 replayed = 1"),
+        ("own-key-last", &[if_present, own_key], "412 204 = 5"),
+        ("own-key-last", &[if_present, own_key], "409 replayed = 5"),
+        ("own-key-first", &[own_if_present, one], "412 204 = 1"),
+        ("own-key-first", &[own_if_present, one], "409 replayed = 1"),
+        ("own-key-reused", &[own_key], "204 = 5"),
+        ("own-key-reused", &[own_if_present, one], "422 204 = 6"),
         ("corrected", &[one, unmet], "204 412 = 1"),
         ("corrected", &[one, ten], "replayed 204 = 11"),
     ] {

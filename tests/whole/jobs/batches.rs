@@ -42,9 +42,15 @@ pub fn read(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     Ok(())
 }
 
-/// All batches are sent a second time after a pause, in which the server may end or its disk may fill. Every other
-/// idempotency key is short-lived.
 pub fn retry(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
+    while !round.is_over() && send_twice(round, random).is_none() {}
+    Ok(())
+}
+
+/// All batches are sent a second time after a pause, in which the server may end or its disk may fill. Every other
+/// idempotency key is short-lived. Returns `None` if the round has ended, or a long outage has left these keys too
+/// little time.
+fn send_twice(round: &Round, random: &mut Rng) -> Option<()> {
     let keys: Vec<_> = (0..FIRST_KEYS).map(|_| random.u64(..).to_string()).collect();
     let deadline_s = UNIX_EPOCH.elapsed().unwrap().as_secs() + 295;
     let writes: Vec<_> = keys.iter().map(|key| json!({ "key": key, "update": { "n_counter": 1 } })).collect();
@@ -55,19 +61,25 @@ pub fn retry(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
             let failed = answer["results"].as_array().into_iter().flatten().find(|result| result["status"] != 204);
             failed.map(|result| Failure::new(result.to_string())).map_or(Ok(answer), Err)
         };
-        // A long outage ends the job before its short-lived keys expire.
         let has_time = || !round.is_over() && UNIX_EPOCH.elapsed().unwrap().as_secs() + 120 < deadline_s;
         std::iter::from_fn(|| has_time().then(|| round.attempt(ask))).flatten().next()
     };
     for number in (0..BATCHES).chain(0..BATCHES) {
         let key = if number % 2 == 0 { format!("until={deadline_s}:{number}") } else { number.to_string() };
-        let writes = &writes[..if number == 0 { FIRST_KEYS } else { KEYS }];
-        until_done("write", &format!("{JSON}Idempotency-Key: {key}\r\n"), json!({ "writes": writes }));
+        let mut writes = writes[..if number == 0 { FIRST_KEYS } else { KEYS }].to_vec();
+        // The libraries give a repeated write its own idempotency key.
+        writes
+            .insert(1, json!({ "key": keys[0], "update": { "n_counter": 1 }, "idempotency_key": format!("{key}-1") }));
+        until_done("write", &format!("{JSON}Idempotency-Key: {key}\r\n"), json!({ "writes": writes }))?;
         round.sleep(5 * TICK);
     }
-    if let Some(answer) = until_done("get", JSON, json!({ "keys": keys })) {
-        let counts = answer["objects"].as_array().unwrap().iter().map(|object| object["value"]["n_counter"].as_u64());
-        assert!(counts.eq((0..FIRST_KEYS).map(|at| Some(if at < KEYS { BATCHES } else { 1 }))), "{answer}");
-    }
-    Ok(())
+    let answer = until_done("get", JSON, json!({ "keys": keys }))?;
+    let counts = answer["objects"].as_array().unwrap().iter().map(|object| object["value"]["n_counter"].as_u64());
+    let expected = |at| match at {
+        0 => 2 * BATCHES,
+        1..KEYS => BATCHES,
+        _ => 1,
+    };
+    assert!(counts.eq((0..FIRST_KEYS).map(expected).map(Some)), "{answer}");
+    Some(())
 }

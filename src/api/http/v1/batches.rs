@@ -16,6 +16,7 @@ use crate::api::http::api::ApiError;
 use crate::api::http::problem::{Code, Problem};
 use crate::api::http::response::{self, Response};
 use crate::api::json::text::enclosed;
+use crate::domain::idempotency::IdempotencyKey;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::precondition::Unmet;
 use crate::engine::{
@@ -193,6 +194,10 @@ impl BatchWrites for Part {
 
     fn digest(&self, at: usize) -> u64 {
         self.items[at].digest()
+    }
+
+    fn own_key(&self, at: usize) -> Option<IdempotencyKey> {
+        self.items[at].guarantees(&Guarantees::default()).ok()?.idempotency_key
     }
 }
 

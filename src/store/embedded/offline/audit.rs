@@ -41,7 +41,7 @@ pub(super) struct Audit<'a> {
     derived: u64,
     /// The audit does not compare the entries of indexes on fields with their maps. A repair deletes all of them, and
     /// the next start builds them again.
-    pub(super) deletes_field_entries: bool,
+    deletes_field_entries: bool,
 }
 
 impl<'a> Audit<'a> {
@@ -50,9 +50,10 @@ impl<'a> Audit<'a> {
         gaps: &'a [Range],
         observer: &'a dyn Observer,
         mend: &'a mut Mend<'a>,
+        deletes_field_entries: bool,
     ) -> Self {
         let (owned, hasher) = Default::default();
-        Self { view, gaps, observer, mend, owned, hasher, derived: 0, deletes_field_entries: false }
+        Self { view, gaps, observer, mend, owned, hasher, derived: 0, deletes_field_entries }
     }
 
     /// Reads all rows. `partitions` counts if no row tells their number. Returns the number of rows that were mended

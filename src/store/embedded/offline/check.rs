@@ -106,7 +106,7 @@ pub(super) fn check_rows(
         is_sound = false;
         Ok(())
     };
-    let derived = Audit::new(&TreeView::of_tables(set), &[], observer, &mut note).run(partitions);
+    let derived = Audit::new(&TreeView::of_tables(set), &[], observer, &mut note, false).run(partitions);
     if let derived @ 1.. = derived.map_err(|error| failed(dir, error))? {
         observer.found(&format!("{derived} rows, such as index entries, do not agree with their objects"));
     }

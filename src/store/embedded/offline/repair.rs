@@ -177,9 +177,7 @@ fn rebuild(
     };
     let gaps: Vec<_> = salvage.gaps().cloned().collect();
     let view = tree.view_of_tables();
-    let mut audit = Audit::new(&view, &gaps, report, &mut mend);
-    audit.deletes_field_entries = true;
-    audit.run(options.partitions)?;
+    Audit::new(&view, &gaps, report, &mut mend, true).run(options.partitions)?;
     drop(view);
     for mut state in maps::read::partitions(&tree.view())? {
         let row = row_key::map_numbers(state.partition);
