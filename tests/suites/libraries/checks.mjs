@@ -219,6 +219,15 @@ const checks = {
     equal((await buckets[0].get("k")).value, { last: 298, seen: numbers.filter((n) => n % 2 === 0) });
   },
 
+  async eachUnfinishedWriteHasItsOwnError(_, { url }) {
+    const details = ["first", "second"];
+    const results = details.map((detail) => ({ key: "k", status: 503, error: { status: 503, code: "unavailable", detail } }));
+    const db = new Ombak(url, { timeoutMs: 1000, fetch: async () => Response.json({ results }) });
+    const writes = details.map(() => db.counters("b").prepareUpdate("k", increment()));
+    const { errors } = await failure(ombak.BatchError, () => db.batch(writes));
+    equal(errors.map((error) => error.message), details);
+  },
+
   async deadlinesAndSearch(db) {
     const maps = db.maps("people");
     await db.createIndex("people");
