@@ -161,7 +161,8 @@ fn mixed_clients_never_delete_or_add_a_field_against_their_intent() {
     let data_dir = dir.path().join("data");
     let mut server = Server::start_on(&data_dir, &[]);
     let clients = [(Preview, false), (Preview, true), (Released, false), (Released, true)];
-    let mut connections = clients.map(|_| server.connect());
+    // Each connection, and whether it has shown its layout.
+    let mut connections = clients.map(|_| (server.connect(), false));
     let mut maps = HashMap::<usize, (Counters, HashSet<Layout>)>::new();
     let mut refusals = 0;
 
@@ -174,16 +175,17 @@ fn mixed_clients_never_delete_or_add_a_field_against_their_intent() {
                 stop(server)
             }
             server = Server::start_on(&data_dir, &[]);
-            connections = clients.map(|_| server.connect());
+            connections = clients.map(|_| (server.connect(), false));
         }
         // New buckets keep appearing. A third of them have only preview clients, and a third only released ones.
         let number = step / 30 + random.usize(..3);
         let client = random.usize([0..2, 2..4, 0..4][number % 3].clone());
         let ((layout, sends_context), bucket) = (clients[client], number.to_string());
         if random.bool() {
-            connections[client] = server.connect();
+            connections[client] = (server.connect(), false);
         }
-        let (connection, (expected, used)) = (&mut connections[client], maps.entry(number).or_default());
+        let ((connection, has_shown_layout), (expected, used)) =
+            (&mut connections[client], maps.entry(number).or_default());
         let name = random.char('a'..='d').to_string();
         let intent = match random.u8(..3) {
             0 if expected.contains_key(&name) => Remove,
@@ -195,7 +197,8 @@ fn mixed_clients_never_delete_or_add_a_field_against_their_intent() {
         let result = send(connection, &request(&bucket, (layout, intent), &name, context.as_deref()));
         let (found, case) = (read(connection, &bucket).0, format!("step {step}: {intent:?} by client {client}"));
 
-        let is_ambiguous = matches!((layout, intent), (Released, Remove) | (Preview, Add));
+        *has_shown_layout |= !matches!((layout, intent), (Released, Remove) | (Preview, Add));
+        let is_ambiguous = !*has_shown_layout;
         match (result, intent) {
             (Err(error), _) => {
                 let has_one_layout = *used == HashSet::from([layout]);
