@@ -14,7 +14,7 @@ const BURST_WRITES: u64 = 4096;
 /// With more than one check for each write, the backlog shrinks.
 const CHECKS_PER_WRITE: u64 = 2;
 /// If no check ends for this long, the removal is stuck, and writers stop waiting for it.
-const PATIENCE: Duration = Duration::from_millis(500);
+const PATIENCE: Duration = Duration::from_secs(2);
 const UNLIMITED: u64 = u64::MAX;
 
 pub(in crate::engine) struct Backlog {
@@ -68,12 +68,21 @@ impl Backlog {
         }
     }
 
-    /// Notes the end of some checks. Returns whether writers are about to wait for the next ones.
-    pub(super) fn note_checks(&self, checks: usize, delay: Duration, is_late: bool) -> bool {
+    /// Admits the writes that some checks have earned.
+    pub(super) fn note_checks(&self, checks: usize) {
+        let writes = self.writes.load(Ordering::Relaxed);
+        self.allowed.send_modify(|allowed| {
+            if *allowed != UNLIMITED {
+                *allowed = u64::min(*allowed + checks as u64 / CHECKS_PER_WRITE, writes + BURST_WRITES);
+            }
+        });
+    }
+
+    /// Begins or ends the limit on writes. Returns whether writers are about to wait for the next checks.
+    pub(super) fn note_delay(&self, delay: Duration, is_late: bool) -> bool {
         *self.delay.lock() = Some((delay, Instant::now()));
         let writes = self.writes.load(Ordering::Relaxed);
-        let earned = self.allowed.borrow().saturating_add(checks as u64 / CHECKS_PER_WRITE);
-        let allowed = if is_late { earned.min(writes + BURST_WRITES) } else { UNLIMITED };
+        let allowed = if is_late { u64::min(*self.allowed.borrow(), writes + BURST_WRITES) } else { UNLIMITED };
         self.allowed.send_replace(allowed);
         allowed < writes + BURST_WRITES / 2
     }
@@ -90,11 +99,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn writes_wait_for_late_checks_unless_those_are_stuck() {
         let backlog = Backlog::default();
-        assert!(!backlog.note_checks(0, Duration::ZERO, true));
+        assert!(!backlog.note_delay(Duration::ZERO, true));
         assert!(poll!(pin!(backlog.admit(BURST_WRITES as usize))).is_ready());
         let (mut first, mut second) = (pin!(backlog.admit(1)), pin!(backlog.admit(1)));
         assert!(poll!(&mut first).is_pending() && poll!(&mut second).is_pending());
-        assert!(backlog.note_checks(2, Duration::ZERO, true));
+        backlog.note_checks(2);
+        assert!(backlog.note_delay(Duration::ZERO, true));
         assert!(poll!(first).is_ready() && poll!(&mut second).is_pending());
         second.await;
         assert!(poll!(pin!(backlog.admit(1))).is_ready());
@@ -110,7 +120,7 @@ mod tests {
         assert_eq!(delay_after(10).await, 0);
         backlog.note_start();
         assert_eq!(delay_after(10).await, 10);
-        backlog.note_checks(1, Duration::from_secs(3), true);
+        backlog.note_delay(Duration::from_secs(3), true);
         backlog.note_start();
         assert_eq!(delay_after(10).await, 13);
         backlog.note_done(Duration::from_secs(5));

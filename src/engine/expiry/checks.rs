@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use super::Removal;
-use super::ages::AGES_TOGETHER;
 use crate::domain::expiry_rules::{Policy, QueueEntry, Rule};
 use crate::domain::key::ObjectName;
 use crate::domain::props::BucketProps;
@@ -51,12 +50,12 @@ impl Inner {
     }
 
     /// Removes those objects that are due, and returns the entries for the next checks of the others.
-    pub(super) async fn check_all(&self, names: Vec<ObjectName>) -> Vec<QueueEntry> {
+    pub(super) async fn check_all(&self, names: Vec<ObjectName>, at_once: usize) -> Vec<QueueEntry> {
         let rules = self.buckets.expiry_rules();
         let now = self.cautious_time();
         let mut entries = Vec::new();
         let mut outcome = Ok(());
-        for together in names.chunks(AGES_TOGETHER) {
+        for together in names.chunks(at_once) {
             let checks = together.iter().filter_map(|name| {
                 let rule = rules.of(&name.bucket)?;
                 Some(async move { (name, self.check(name, rule, now).await) })

@@ -9,10 +9,11 @@ use futures_util::future::join;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use super::ages::AGES_TOGETHER;
 use super::checks::{MARGIN, PAUSE, report};
 use super::rebuild;
 use crate::engine::Inner;
-use crate::store::expiry_queue::PAGE_ENTRIES;
+use crate::store::expiry_queue::{LATE_ENTRIES, PAGE_ENTRIES};
 use crate::support::receipt::StoreError;
 use crate::support::telemetry::task::{self, AbortOnDropHandle};
 
@@ -64,24 +65,30 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
 
 async fn process_due(inner: &Inner, is_awaited: bool) -> Result<(), StoreError> {
     let Some(mut pacer) = inner.removers.begin_despite_fence().await else { return Ok(()) };
-    let checked = AtomicUsize::new(0);
-    let check = |names: Vec<_>| {
-        checked.fetch_add(names.len(), Ordering::Relaxed);
-        Box::pin(inner.check_all(names)) as _
-    };
-    let mut expired = inner.expired_count();
+    let (mut expired, mut is_late) = (inner.expired_count(), false);
     while inner.has_reliable_clock() {
+        let at_once = if is_late && inner.is_shared() { LATE_ENTRIES } else { AGES_TOGETHER };
+        let checked = &AtomicUsize::new(0);
+        let check = |names: Vec<_>| {
+            Box::pin(async move {
+                let count = names.len();
+                let entries = inner.check_all(names, at_once).await;
+                checked.fetch_add(count, Ordering::Relaxed);
+                inner.expiry_backlog.note_checks(count);
+                entries
+            }) as _
+        };
         let now = inner.cautious_time();
-        let Some(delay) = inner.store.expiry_queue().process(now, &check).await? else {
+        let Some(delay) = inner.store.expiry_queue().process(now, is_late, &check).await? else {
             inner.expiry_backlog.note_done(PAUSE);
             break;
         };
         let removed = (inner.expired_count() - expired) as usize;
         expired += removed as u64;
-        let is_late = delay > if is_awaited { LATE_AFTER } else { PAUSE + LATE_AFTER };
+        is_late = delay > if is_awaited { LATE_AFTER } else { PAUSE + LATE_AFTER };
         // Passing a stretch of the queue without entries is progress too.
-        let checks = checked.swap(0, Ordering::Relaxed).max(PAGE_ENTRIES);
-        let has_waiting_writers = inner.expiry_backlog.note_checks(checks, delay, is_late);
+        inner.expiry_backlog.note_checks(PAGE_ENTRIES.saturating_sub(checked.load(Ordering::Relaxed)));
+        let has_waiting_writers = inner.expiry_backlog.note_delay(delay, is_late);
         if has_waiting_writers || (is_late && is_awaited) {
             pacer = inner.removers.skip_rest();
         } else {

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use super::ages::AGES_TOGETHER;
 use super::checks::{PAUSE, report};
 use crate::domain::expiry_rules::{RULE_USE_MAX, Rule, Rules};
 use crate::domain::key::ObjectName;
@@ -135,7 +136,7 @@ impl Task {
         if progress == stored {
             return Ok(false);
         }
-        let mut entries = inner.check_all(names).await;
+        let mut entries = inner.check_all(names, AGES_TOGETHER).await;
         entries.retain(|_| !fault::is_planted("rebuild_omits_expiry_entries"));
         let encoded = serde_json::to_vec(&progress).map_err(|error| StoreError::failed(error.to_string()))?;
         queue.save_rebuild(entries, encoded.into()).await?;

@@ -24,7 +24,7 @@ use crate::domain::dot::Time;
 use crate::domain::expiry_rules::{Policy, QueueEntry};
 use crate::domain::key::ObjectName;
 use crate::store::StoreFuture;
-use crate::store::expiry_queue::{Check, ExpiryQueue, Gap, PAGE_ENTRIES, RebuildState};
+use crate::store::expiry_queue::{Check, ExpiryQueue, Gap, LATE_ENTRIES, PAGE_ENTRIES, RebuildState};
 use crate::support::receipt::StoreError;
 
 /// How often a server announces itself and reads the shared state.
@@ -193,16 +193,17 @@ impl SharedQueue {
         rank.filter(|(rank, count)| number % count == *rank).map(|_| positions_s[number])
     }
 
-    /// Checks the next page of a shard's entries before `horizon_s`. Returns whether more may follow.
+    /// Checks some of a shard's entries before `horizon_s`. Returns whether more may follow.
     async fn step(
         &self,
         number: usize,
         shard: &mut Shard,
         horizon_s: u64,
+        is_late: bool,
         check: &Check<'_>,
     ) -> Result<bool, StoreError> {
         let minute = shard.position_s / 60;
-        // After a failure, the next step reads the page again.
+        // After a failure, the next step reads the entries again.
         let (mut stream, end_s) = match shard.reading.take() {
             Some(reading) => reading,
             None if shard.position_s >= horizon_s => return Ok(false),
@@ -211,7 +212,13 @@ impl SharedQueue {
                 (rows::read_entries(self.id, number, shard.position_s..end_s, PAGE_ENTRIES), end_s)
             }
         };
-        stream.go_on(self.requests(), self.read_effort()).await?;
+        let pages = if is_late { LATE_ENTRIES / PAGE_ENTRIES } else { 1 };
+        for _ in 0..pages {
+            stream.go_on(self.requests(), self.read_effort()).await?;
+            if stream.is_ended {
+                break;
+            }
+        }
         let last_s = stream.rows.back().map(number_of);
         if last_s.is_some() {
             let names = stream.rows.drain(..).filter_map(rows::name_in).collect();
@@ -232,7 +239,7 @@ impl SharedQueue {
 }
 
 impl ExpiryQueue for SharedQueue {
-    fn process<'a>(&'a self, now: Duration, check: &'a Check<'a>) -> StoreFuture<'a, Option<Duration>> {
+    fn process<'a>(&'a self, now: Duration, is_late: bool, check: &'a Check<'a>) -> StoreFuture<'a, Option<Duration>> {
         Box::pin(async move {
             let mut delay = None;
             for (number, shard) in self.shards.lock().await.iter_mut().enumerate() {
@@ -243,7 +250,7 @@ impl ExpiryQueue for SharedQueue {
                 }
                 let now = now.min(Duration::from_micros(self.requests().clock.wall().0));
                 let horizon_s = now.saturating_sub(self.delay()).as_secs();
-                if self.reader.leases.has_right_time() && self.step(number, shard, horizon_s, check).await? {
+                if self.reader.leases.has_right_time() && self.step(number, shard, horizon_s, is_late, check).await? {
                     delay = delay.max(Some(Duration::from_secs(horizon_s - shard.position_s)));
                 }
             }

@@ -85,7 +85,7 @@ fn puts(rows: impl Iterator<Item = (Bytes, Bytes)>) -> ChangedRows {
 }
 
 impl ExpiryQueue for EmbeddedStore {
-    fn process<'a>(&'a self, now: Duration, check: &'a Check<'a>) -> StoreFuture<'a, Option<Duration>> {
+    fn process<'a>(&'a self, now: Duration, _: bool, check: &'a Check<'a>) -> StoreFuture<'a, Option<Duration>> {
         Box::pin(async move {
             let tree = self.commits.tree.clone();
             let reading = spawn_blocking("a read of the expiry queue", move || DuePage::read(&tree.view(), now));

@@ -1,5 +1,6 @@
 //! Objects that expire, on each store. The tests set the clock.
 
+mod pacing;
 mod queue;
 
 use std::sync::Arc;

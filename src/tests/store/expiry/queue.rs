@@ -11,25 +11,25 @@ use crate::tests::sized;
 use crate::tests::store::support::{ACTOR, open_with};
 
 const EXPIRING: usize = 100;
-const MINUTE: Duration = Duration::from_secs(60);
-const YEAR: Duration = Duration::from_secs(365 * 86_400);
+pub(super) const MINUTE: Duration = Duration::from_secs(60);
+pub(super) const YEAR: Duration = Duration::from_secs(365 * 86_400);
 /// An object is removed within this time after it has expired.
-const REMOVAL_TIME: Duration = Duration::from_secs(180);
+pub(super) const REMOVAL_TIME: Duration = Duration::from_secs(180);
 
-fn maps(prefix: &str, count: usize) -> Vec<ObjectName> {
+pub(super) fn maps(prefix: &str, count: usize) -> Vec<ObjectName> {
     (0..count).map(|number| object("maps", format!("{prefix}-{number}"))).collect()
 }
 
 /// Servers over one simulated cluster. The world's engines are the first and the last one.
-struct Servers {
-    world: World,
+pub(super) struct Servers {
+    pub(super) world: World,
     cluster: Arc<Cluster>,
-    links: Vec<Arc<ServerLink>>,
+    pub(super) links: Vec<Arc<ServerLink>>,
     _engines: Vec<Engine>,
 }
 
 impl Servers {
-    async fn start(count: usize) -> Self {
+    pub(super) async fn start(count: usize) -> Self {
         let cluster = Cluster::new(Network::Calm, 0);
         let clock = TestClock::new(Instant::now(), 56 * YEAR);
         let mut expiry = expiry(NEVER, true);
@@ -57,7 +57,7 @@ impl Servers {
 }
 
 impl World {
-    async fn create(&self, at: usize, names: &[ObjectName], lifetime: Duration) {
+    pub(super) async fn create(&self, at: usize, names: &[ObjectName], lifetime: Duration) {
         for name in names {
             self.set_deadline(at, name, self.time_in(lifetime)).await;
         }
@@ -77,7 +77,7 @@ impl World {
         }
     }
 
-    async fn enable_deadlines(&self) {
+    pub(super) async fn enable_deadlines(&self) {
         self.use_deadlines(&object("maps", ""), "until_register").await;
         self.pass_in_steps(MINUTE).await;
     }
