@@ -31,7 +31,12 @@ impl Engine {
 
     /// Marks a bucket. The mark becomes durable no later than any subsequent write, so it needs no receipt.
     pub(crate) async fn mark(&self, bucket: &BucketName, mark: u8) -> Result<(), EngineError> {
-        if !self.has_mark(bucket, mark).await? {
+        if self.has_mark(bucket, mark).await? {
+            return Ok(());
+        }
+        // Writes of one entry take turns, so only the first of many concurrent callers writes it.
+        let _lock = self.inner.locks.lock(&("mark", bucket, mark), self.inner.options.request_timeout_default).await?;
+        if !self.remembers_mark(bucket, mark) {
             self.write_ledger_entry(Topic::Mark { bucket, mark }, Some(Bytes::new()), &mut Receipt::default()).await?;
             self.inner.marks.insert(bucket, mark);
         }

@@ -8,12 +8,16 @@ use crate::domain::content::Content;
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::SetOperation;
 use crate::domain::selection::Selection;
+use crate::engine::Engine;
 use crate::store::Objects;
-use crate::store::cassandra::Precautions;
+use crate::store::cassandra::{CassandraOptions, CassandraStore, Precautions};
+use crate::support::join::try_join_all;
 use crate::support::receipt::Receipt;
+use crate::tests::store::support::{bucket, engine_options};
 use bytes::Bytes;
+use tokio::time::Instant;
 
-use super::cluster::{Cluster, Network, Traffic};
+use super::cluster::{Cluster, Network, ServerLink, TestClock, Traffic};
 use super::world::{DEMAND, Server, World, increment, name, set};
 
 /// How many members are written or removed at the same time.
@@ -135,4 +139,21 @@ async fn a_put_reads_no_large_value_that_it_replaces() {
     let seen = server.store.read(&name(), &Selection::values(), DEMAND, &mut Receipt::default()).await.unwrap();
     let values: Vec<_> = seen.cells.siblings().map(|(_, content)| content.value.clone()).collect();
     assert_eq!(values, [large().value]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_first_updates_of_a_bucket_write_its_mark_once() {
+    let link = ServerLink::new(&Cluster::new(Network::Calm, 1), 0, Duration::ZERO);
+    let clock = TestClock::new(Instant::now(), Duration::from_secs(1_800_000_000));
+    let store = CassandraStore::open(link.clone(), clock, CassandraOptions::new(1 << 32)).await.unwrap();
+    let engine = Engine::start(Arc::new(store), engine_options()).await.unwrap();
+    link.delay_writes(Duration::from_millis(1));
+    let changes = async |name, clients| {
+        let bucket = bucket(name);
+        link.take_traffic();
+        try_join_all((0..clients).map(|_| engine.mark(&bucket, b'R'))).await.unwrap();
+        link.take_traffic().changes
+    };
+    let (alone, together) = (changes("a", 1).await, changes("b", 100).await);
+    assert!((1..=alone).contains(&together), "{together} changes, but {alone} for one client");
 }
