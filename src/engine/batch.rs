@@ -5,7 +5,7 @@
 //! write to an unused number. To detect this, a write runs only if all lower numbers are used by the same writes as in
 //! this batch. A rejected write would leave its number unused, so it stores a *placeholder* there if more writes follow.
 //! A retry of the rejected write finds the placeholder and fails, because it must not run after those later writes.
-//! For that reason, a rejected write with its own idempotency key stores a placeholder too, if the batch has a key.
+//! For that reason, a rejected write with its own idempotency key stores a placeholder too, under that key.
 
 use std::sync::OnceLock;
 
@@ -210,7 +210,7 @@ impl<'a, W: BatchWrites> Batch<'a, W> {
         };
         let mut outcome = self.attempt(at).await;
         // A final refusal has used the key, as a placeholder would.
-        let needs_placeholder = self.guarantees.idempotency_key.is_some()
+        let needs_placeholder = (entry.has_own_key || self.guarantees.idempotency_key.is_some())
             && at < sequence.last
             && !self.stops_on_failure
             && !outcome.1.has_final_refusal;

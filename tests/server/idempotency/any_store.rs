@@ -170,6 +170,21 @@ fn a_changed_batch_counts_nothing_twice() {
 }
 
 #[test]
+fn a_retried_batch_keeps_its_order_if_only_its_writes_have_keys() {
+    let server = &Server::start();
+    let client = &mut Client::of(server);
+    let batch = json!({ "writes": [
+        { "key": "k", "increment": 100, "if_match": "*", "idempotency_key": "a" },
+        { "key": "k", "increment": 1, "idempotency_key": "b" },
+    ] });
+    for expected in [412, 409] {
+        let (_, body) = client.text("POST", "/v1/types/counters/buckets/b/write", &batch.to_string());
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&body).unwrap()["results"][0]["status"], expected);
+        assert_eq!(client.get(&key("counters", "k"))["value"], 1);
+    }
+}
+
+#[test]
 fn a_retry_succeeds_without_effect_whatever_has_happened_since() {
     let server = &Server::start_with(&[("OMBAK_DELETE_MODE", "immediate")]);
     server.create_type("strong", r#"{"consistent":true}"#);
