@@ -34,7 +34,7 @@ impl Engine {
         if self.has_mark(bucket, mark).await? {
             return Ok(());
         }
-        // Writes of one entry take turns, so only the first of many concurrent callers writes it.
+        // Without this lock, all concurrent callers would write the entry, one after another.
         let _lock = self.inner.locks.lock(&("mark", bucket, mark), self.inner.options.request_timeout_default).await?;
         if !self.remembers_mark(bucket, mark) {
             self.write_ledger_entry(Topic::Mark { bucket, mark }, Some(Bytes::new()), &mut Receipt::default()).await?;

@@ -13,19 +13,21 @@ use super::StoreFuture;
 use crate::domain::expiry_rules::QueueEntry;
 use crate::domain::key::ObjectName;
 
-/// The number of entries that are checked in one step.
+/// The number of entries that are usually checked in one step.
 pub(crate) const PAGE_ENTRIES: usize = 128;
-/// The same while the checks in a shared store are late. There, each check waits for several round trips, so they all
-/// run at once. This leaves half of the server's concurrent requests to its clients.
-pub(crate) const LATE_ENTRIES: usize = 512;
 
 /// Checks objects, and returns the entries for their next checks.
 pub(crate) type Check<'a> = dyn Fn(Vec<ObjectName>) -> BoxFuture<'a, Vec<QueueEntry>> + Sync + 'a;
 
 pub(crate) trait ExpiryQueue: Sync {
     /// Replaces some of this server's due entries with those that `check` returns. If more may be due, this
-    /// returns for how long. Only one call may run at a time.
-    fn process<'a>(&'a self, now: Duration, is_late: bool, check: &'a Check<'a>) -> StoreFuture<'a, Option<Duration>>;
+    /// returns for how long. `check` gets about `entries_max` objects at most. Only one call may run at a time.
+    fn process<'a>(
+        &'a self,
+        now: Duration,
+        entries_max: usize,
+        check: &'a Check<'a>,
+    ) -> StoreFuture<'a, Option<Duration>>;
 
     /// Adds the entries from one step of a rebuild, and then saves the rebuild's progress.
     fn save_rebuild(&self, entries: Vec<QueueEntry>, progress: Bytes) -> StoreFuture<'_, ()>;

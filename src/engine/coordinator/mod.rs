@@ -100,7 +100,7 @@ impl<'a> Coordinator<'a> {
                 Box::pin(self.prepare_remote(write, datacenters)).await?;
             }
             if write.expiry.is_on() {
-                write.engine.inner.expiry_backlog.admit(1).await;
+                write.engine.inner.expiry_backlog.admit(1, write.demand.timeout).await?;
                 self.assumes_alive = write.kind.is_update();
             }
             loop {

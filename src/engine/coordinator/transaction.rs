@@ -118,7 +118,7 @@ impl<'e, 'a> Transaction<'e, 'a> {
         let mut claim = self.reserve_claim(key, receipt).await?;
         let mut size = validated?;
         if let expiring @ 1.. = self.entries.iter().filter(|entry| entry.write.expiry.is_on()).count() {
-            inner.expiry_backlog.admit(expiring).await;
+            inner.expiry_backlog.admit(expiring, timeout).await?;
         }
         self.prepare(&mut size, receipt).await?;
 

@@ -1,33 +1,34 @@
 //! Slows down writes to objects that can expire while the removal of expired objects is late. Priorities alone cannot
 //! make that one task keep up with any number of writers.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
-use crossbeam_utils::CachePadded;
-use parking_lot::Mutex;
-use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{Instant, timeout, timeout_at};
 
-/// The writes that may run ahead of the checks.
-const BURST_WRITES: u64 = 4096;
+use crate::engine::EngineError;
+
 /// With more than one check for each write, the backlog shrinks.
-const CHECKS_PER_WRITE: u64 = 2;
-/// If no check ends for this long, the removal is stuck, and writers stop waiting for it.
+const CHECKS_PER_WRITE: usize = 2;
+/// This much credit lets 4,096 writes run ahead of the checks.
+const CREDIT_MAX: usize = 4096 * CHECKS_PER_WRITE;
+/// If no check ends for this long, the removal is stuck, and writes need no credit until the next check ends.
 const PATIENCE: Duration = Duration::from_secs(2);
-const UNLIMITED: u64 = u64::MAX;
 
 pub(in crate::engine) struct Backlog {
-    writes: CachePadded<AtomicU64>,
-    /// The count of `writes` up to which writers may proceed.
-    allowed: watch::Sender<u64>,
+    /// While the removal is late, each check adds a permit, and writes use up the permits.
+    credit: RwLock<Option<Arc<Semaphore>>>,
+    checked_at: Mutex<Instant>,
     /// The delay after the last checks, and the time from which it grows. `None` until a bucket has an expiry.
     delay: Mutex<Option<(Duration, Instant)>>,
 }
 
 impl Default for Backlog {
     fn default() -> Self {
-        Self { writes: CachePadded::default(), allowed: watch::Sender::new(UNLIMITED), delay: Mutex::default() }
+        Self { credit: RwLock::default(), checked_at: Mutex::new(Instant::now()), delay: Mutex::default() }
     }
 }
 
@@ -37,77 +38,96 @@ impl Backlog {
         self.delay.lock().map_or(Duration::ZERO, |(delay, since)| delay + since.elapsed())
     }
 
+    /// Waits until writes to so many objects may begin.
+    ///
+    /// # Errors
+    /// [`EngineError::Timeout`] if that takes longer than `limit`.
+    pub(in crate::engine) async fn admit(&self, objects: usize, limit: Duration) -> Result<(), EngineError> {
+        let Some(credit) = self.credit.read().clone() else { return Ok(()) };
+        Box::pin(timeout(limit, self.take_credit(credit, objects))).await.map_err(|_| EngineError::Timeout)
+    }
+
+    async fn take_credit(&self, credit: Arc<Semaphore>, objects: usize) {
+        let mut acquiring = pin!(credit.acquire_many((objects * CHECKS_PER_WRITE) as u32));
+        let stuck_at = || *self.checked_at.lock() + PATIENCE;
+        while Instant::now() < stuck_at() {
+            if let Ok(permits) = timeout_at(stuck_at(), &mut acquiring).await {
+                // The semaphore is closed when the removal has caught up.
+                return permits.map_or((), SemaphorePermit::forget);
+            }
+        }
+    }
+
     pub(super) fn note_start(&self) {
         self.delay.lock().get_or_insert_with(|| (Duration::ZERO, Instant::now()));
     }
 
-    /// Notes that nothing is left to check, and that the next checks follow within `pause`.
-    pub(super) fn note_done(&self, pause: Duration) {
-        *self.delay.lock() = Some((Duration::ZERO, Instant::now() + pause));
-    }
-
-    /// Lets writers proceed at any rate.
-    pub(super) fn release(&self) {
-        self.allowed.send_replace(UNLIMITED);
-    }
-
-    /// Waits until writes to so many objects may begin.
-    pub(in crate::engine) async fn admit(&self, objects: usize) {
-        let first = self.writes.fetch_add(objects as u64, Ordering::Relaxed);
-        if first >= *self.allowed.borrow() {
-            Box::pin(self.wait_for(first)).await;
-        }
-    }
-
-    async fn wait_for(&self, write: u64) {
-        let mut allowed = self.allowed.subscribe();
-        while write >= *allowed.borrow_and_update() {
-            if timeout(PATIENCE, allowed.changed()).await.is_err() {
-                self.release();
-            }
-        }
-    }
-
-    /// Admits the writes that some checks have earned.
     pub(super) fn note_checks(&self, checks: usize) {
-        let writes = self.writes.load(Ordering::Relaxed);
-        self.allowed.send_modify(|allowed| {
-            if *allowed != UNLIMITED {
-                *allowed = u64::min(*allowed + checks as u64 / CHECKS_PER_WRITE, writes + BURST_WRITES);
-            }
-        });
+        *self.checked_at.lock() = Instant::now();
+        if let Some(credit) = &*self.credit.read() {
+            credit.add_permits(checks.min(CREDIT_MAX.saturating_sub(credit.available_permits())));
+        }
     }
 
     /// Begins or ends the limit on writes. Returns whether writers are about to wait for the next checks.
     pub(super) fn note_delay(&self, delay: Duration, is_late: bool) -> bool {
         *self.delay.lock() = Some((delay, Instant::now()));
-        let writes = self.writes.load(Ordering::Relaxed);
-        let allowed = if is_late { u64::min(*self.allowed.borrow(), writes + BURST_WRITES) } else { UNLIMITED };
-        self.allowed.send_replace(allowed);
-        allowed < writes + BURST_WRITES / 2
+        if !is_late {
+            self.end_limit();
+            return false;
+        }
+        let mut credit = self.credit.write();
+        credit.get_or_insert_with(|| Arc::new(Semaphore::new(CREDIT_MAX))).available_permits() < CREDIT_MAX / 2
+    }
+
+    /// Notes that nothing is left to check, and that the next checks follow within `pause`.
+    pub(super) fn note_done(&self, pause: Duration) {
+        *self.delay.lock() = Some((Duration::ZERO, Instant::now() + pause));
+        self.end_limit();
+    }
+
+    fn end_limit(&self) {
+        if let Some(credit) = self.credit.write().take() {
+            credit.close();
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::pin::pin;
-
     use futures_util::poll;
 
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn writes_wait_for_late_checks_unless_those_are_stuck() {
+    const NO_LIMIT: Duration = Duration::MAX;
+
+    async fn late_without_credit() -> Backlog {
         let backlog = Backlog::default();
         assert!(!backlog.note_delay(Duration::ZERO, true));
-        assert!(poll!(pin!(backlog.admit(BURST_WRITES as usize))).is_ready());
-        let (mut first, mut second) = (pin!(backlog.admit(1)), pin!(backlog.admit(1)));
-        assert!(poll!(&mut first).is_pending() && poll!(&mut second).is_pending());
-        backlog.note_checks(2);
+        backlog.note_checks(CREDIT_MAX);
+        assert!(poll!(pin!(backlog.admit(CREDIT_MAX / CHECKS_PER_WRITE, NO_LIMIT))).is_ready());
         assert!(backlog.note_delay(Duration::ZERO, true));
+        backlog
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn writes_wait_for_late_checks_until_the_removal_has_caught_up() {
+        let backlog = late_without_credit().await;
+        let (mut first, mut second) = (pin!(backlog.admit(1, NO_LIMIT)), pin!(backlog.admit(1, NO_LIMIT)));
+        assert!(poll!(&mut first).is_pending() && poll!(&mut second).is_pending());
+        backlog.note_checks(CHECKS_PER_WRITE);
         assert!(poll!(first).is_ready() && poll!(&mut second).is_pending());
-        second.await;
-        assert!(poll!(pin!(backlog.admit(1))).is_ready());
+        backlog.note_done(Duration::ZERO);
+        assert!(poll!(second).is_ready());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stuck_removal_lifts_the_limit_only_until_its_next_check() {
+        let backlog = late_without_credit().await;
+        backlog.admit(1, NO_LIMIT).await.unwrap();
+        assert!(poll!(pin!(backlog.admit(1, NO_LIMIT))).is_ready());
+        backlog.note_checks(1);
+        assert!(matches!(backlog.admit(1, PATIENCE / 2).await, Err(EngineError::Timeout)));
     }
 
     #[tokio::test(start_paused = true)]

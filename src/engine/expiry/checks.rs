@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
+
 use super::Removal;
 use crate::domain::expiry_rules::{Policy, QueueEntry, Rule};
 use crate::domain::key::ObjectName;
@@ -49,8 +51,14 @@ impl Inner {
         wall_clock::without_lead(|| self.clock.wall())
     }
 
-    /// Removes those objects that are due, and returns the entries for the next checks of the others.
-    pub(super) async fn check_all(&self, names: Vec<ObjectName>, at_once: usize) -> Vec<QueueEntry> {
+    /// Removes those objects that are due, and returns the entries for the next checks of the others. It calls
+    /// `on_checked` as each check ends.
+    pub(super) async fn check_all(
+        &self,
+        names: Vec<ObjectName>,
+        at_once: usize,
+        on_checked: &(dyn Fn() + Sync),
+    ) -> Vec<QueueEntry> {
         let rules = self.buckets.expiry_rules();
         let now = self.cautious_time();
         let mut entries = Vec::new();
@@ -58,7 +66,7 @@ impl Inner {
         for together in names.chunks(at_once) {
             let checks = together.iter().filter_map(|name| {
                 let rule = rules.of(&name.bucket)?;
-                Some(async move { (name, self.check(name, rule, now).await) })
+                Some(self.check(name, rule, now).inspect(|_| on_checked()).map(move |checked| (name, checked)))
             });
             for (name, checked) in join_all(checks).await {
                 entries.extend(checked.unwrap_or_else(|error| {

@@ -13,12 +13,15 @@ use super::ages::AGES_TOGETHER;
 use super::checks::{MARGIN, PAUSE, report};
 use super::rebuild;
 use crate::engine::Inner;
-use crate::store::expiry_queue::{LATE_ENTRIES, PAGE_ENTRIES};
+use crate::store::expiry_queue::PAGE_ENTRIES;
 use crate::support::receipt::StoreError;
 use crate::support::telemetry::task::{self, AbortOnDropHandle};
 
 /// All entries of one second become due together, so they may take that long.
 const LATE_AFTER: Duration = Duration::from_secs(1);
+/// A late removal from a shared store checks so many objects at once, because each check waits for several round trips.
+/// With Cassandra, this is half of the requests that a server sends concurrently.
+const LATE_ENTRIES: usize = 512;
 
 /// Starts the task. It ends when the result is dropped.
 pub(in crate::engine) fn start(inner: &Arc<Inner>) -> AbortOnDropHandle<()> {
@@ -50,7 +53,6 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
         if rules.latest > 0 {
             inner.expiry_backlog.note_start();
             report(process_due(&inner, known.1).await);
-            inner.expiry_backlog.release();
         }
         // Entries become due at whole seconds.
         let into_second = Duration::from_millis(inner.clock.wall().subsec_millis().into());
@@ -65,21 +67,18 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
 
 async fn process_due(inner: &Inner, is_awaited: bool) -> Result<(), StoreError> {
     let Some(mut pacer) = inner.removers.begin_despite_fence().await else { return Ok(()) };
+    let checked = AtomicUsize::new(0);
+    let on_checked = || {
+        checked.fetch_add(1, Ordering::Relaxed);
+        inner.expiry_backlog.note_checks(1);
+    };
     let (mut expired, mut is_late) = (inner.expired_count(), false);
     while inner.has_reliable_clock() {
-        let at_once = if is_late && inner.is_shared() { LATE_ENTRIES } else { AGES_TOGETHER };
-        let checked = &AtomicUsize::new(0);
-        let check = |names: Vec<_>| {
-            Box::pin(async move {
-                let count = names.len();
-                let entries = inner.check_all(names, at_once).await;
-                checked.fetch_add(count, Ordering::Relaxed);
-                inner.expiry_backlog.note_checks(count);
-                entries
-            }) as _
-        };
+        let (entries_max, at_once) =
+            if is_late && inner.is_shared() { (LATE_ENTRIES, LATE_ENTRIES) } else { (PAGE_ENTRIES, AGES_TOGETHER) };
+        let check = |names| Box::pin(inner.check_all(names, at_once, &on_checked)) as _;
         let now = inner.cautious_time();
-        let Some(delay) = inner.store.expiry_queue().process(now, is_late, &check).await? else {
+        let Some(delay) = inner.store.expiry_queue().process(now, entries_max, &check).await? else {
             inner.expiry_backlog.note_done(PAUSE);
             break;
         };
@@ -87,7 +86,7 @@ async fn process_due(inner: &Inner, is_awaited: bool) -> Result<(), StoreError> 
         expired += removed as u64;
         is_late = delay > if is_awaited { LATE_AFTER } else { PAUSE + LATE_AFTER };
         // Passing a stretch of the queue without entries is progress too.
-        inner.expiry_backlog.note_checks(PAGE_ENTRIES.saturating_sub(checked.load(Ordering::Relaxed)));
+        inner.expiry_backlog.note_checks(PAGE_ENTRIES.saturating_sub(checked.swap(0, Ordering::Relaxed)));
         let has_waiting_writers = inner.expiry_backlog.note_delay(delay, is_late);
         if has_waiting_writers || (is_late && is_awaited) {
             pacer = inner.removers.skip_rest();

@@ -136,7 +136,7 @@ impl Task {
         if progress == stored {
             return Ok(false);
         }
-        let mut entries = inner.check_all(names, AGES_TOGETHER).await;
+        let mut entries = inner.check_all(names, AGES_TOGETHER, &|| ()).await;
         entries.retain(|_| !fault::is_planted("rebuild_omits_expiry_entries"));
         let encoded = serde_json::to_vec(&progress).map_err(|error| StoreError::failed(error.to_string()))?;
         queue.save_rebuild(entries, encoded.into()).await?;

@@ -24,7 +24,7 @@ use crate::domain::dot::Time;
 use crate::domain::expiry_rules::{Policy, QueueEntry};
 use crate::domain::key::ObjectName;
 use crate::store::StoreFuture;
-use crate::store::expiry_queue::{Check, ExpiryQueue, Gap, LATE_ENTRIES, PAGE_ENTRIES, RebuildState};
+use crate::store::expiry_queue::{Check, ExpiryQueue, Gap, PAGE_ENTRIES, RebuildState};
 use crate::support::receipt::StoreError;
 
 /// How often a server announces itself and reads the shared state.
@@ -199,7 +199,7 @@ impl SharedQueue {
         number: usize,
         shard: &mut Shard,
         horizon_s: u64,
-        is_late: bool,
+        entries_max: usize,
         check: &Check<'_>,
     ) -> Result<bool, StoreError> {
         let minute = shard.position_s / 60;
@@ -212,8 +212,7 @@ impl SharedQueue {
                 (rows::read_entries(self.id, number, shard.position_s..end_s, PAGE_ENTRIES), end_s)
             }
         };
-        let pages = if is_late { LATE_ENTRIES / PAGE_ENTRIES } else { 1 };
-        for _ in 0..pages {
+        for _ in 0..entries_max.div_ceil(PAGE_ENTRIES) {
             stream.go_on(self.requests(), self.read_effort()).await?;
             if stream.is_ended {
                 break;
@@ -239,7 +238,12 @@ impl SharedQueue {
 }
 
 impl ExpiryQueue for SharedQueue {
-    fn process<'a>(&'a self, now: Duration, is_late: bool, check: &'a Check<'a>) -> StoreFuture<'a, Option<Duration>> {
+    fn process<'a>(
+        &'a self,
+        now: Duration,
+        entries_max: usize,
+        check: &'a Check<'a>,
+    ) -> StoreFuture<'a, Option<Duration>> {
         Box::pin(async move {
             let mut delay = None;
             for (number, shard) in self.shards.lock().await.iter_mut().enumerate() {
@@ -250,7 +254,9 @@ impl ExpiryQueue for SharedQueue {
                 }
                 let now = now.min(Duration::from_micros(self.requests().clock.wall().0));
                 let horizon_s = now.saturating_sub(self.delay()).as_secs();
-                if self.reader.leases.has_right_time() && self.step(number, shard, horizon_s, is_late, check).await? {
+                if self.reader.leases.has_right_time()
+                    && self.step(number, shard, horizon_s, entries_max, check).await?
+                {
                     delay = delay.max(Some(Duration::from_secs(horizon_s - shard.position_s)));
                 }
             }

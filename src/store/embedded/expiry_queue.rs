@@ -18,7 +18,7 @@ use super::{row_key, row_value};
 use crate::domain::expiry_rules::QueueEntry;
 use crate::domain::key::ObjectName;
 use crate::store::StoreFuture;
-use crate::store::expiry_queue::{Check, ExpiryQueue, PAGE_ENTRIES, RebuildState};
+use crate::store::expiry_queue::{Check, ExpiryQueue, RebuildState};
 use crate::support::budget::SMALL_BYTES_MAX;
 use crate::support::receipt::{Receipt, StoreError};
 use crate::support::sorting::CollectTree;
@@ -40,7 +40,7 @@ struct DuePage {
 
 impl DuePage {
     /// Damaged rows are skipped. A repair rebuilds the queue.
-    fn read(view: &TreeView, now: Duration) -> Result<Self, StoreError> {
+    fn read(view: &TreeView, now: Duration, entries_max: usize) -> Result<Self, StoreError> {
         let end = std::ops::Bound::Excluded(row_key::expiry_entries_at(now.as_secs() + 1));
         let mut rows = view.iter(Range { end, ..Range::prefix(row_key::expiry_entries()) });
         let mut page = Self { seen: view.sequence(), ..Self::default() };
@@ -55,7 +55,7 @@ impl DuePage {
             size_bytes += row.len() + value.len();
             page.names.extend(row_value::open(&row, value).and_then(|(key, _)| row_key::parse_expiry_entry(&key)));
             page.rows.push(row);
-            page.is_full = page.rows.len() == PAGE_ENTRIES || size_bytes >= SMALL_BYTES_MAX;
+            page.is_full = page.rows.len() == entries_max || size_bytes >= SMALL_BYTES_MAX;
         }
         page.transient = view.transient_among(&mut page.rows.iter());
         Ok(page)
@@ -85,10 +85,16 @@ fn puts(rows: impl Iterator<Item = (Bytes, Bytes)>) -> ChangedRows {
 }
 
 impl ExpiryQueue for EmbeddedStore {
-    fn process<'a>(&'a self, now: Duration, _: bool, check: &'a Check<'a>) -> StoreFuture<'a, Option<Duration>> {
+    fn process<'a>(
+        &'a self,
+        now: Duration,
+        entries_max: usize,
+        check: &'a Check<'a>,
+    ) -> StoreFuture<'a, Option<Duration>> {
         Box::pin(async move {
             let tree = self.commits.tree.clone();
-            let reading = spawn_blocking("a read of the expiry queue", move || DuePage::read(&tree.view(), now));
+            let reading =
+                spawn_blocking("a read of the expiry queue", move || DuePage::read(&tree.view(), now, entries_max));
             let mut page = reading.await.unwrap_or(Err(StoreError::Closed))?;
             let last = page.rows.last().filter(|_| page.is_full);
             let delay = last.map(|row| now.saturating_sub(row_key::due_time(row).unwrap_or(now)));

@@ -117,7 +117,7 @@ impl Subject {
             let again = names.into_iter().filter_map(|name| Some(QueueEntry { due_s: again_s?, name })).collect();
             Box::pin(async { again })
         };
-        while self.store.expiry_queue().process(self.now(), false, &check).await.unwrap().is_some() {}
+        while self.store.expiry_queue().process(self.now(), 128, &check).await.unwrap().is_some() {}
         checked.into_inner().unwrap()
     }
 }
