@@ -119,16 +119,16 @@ fn retention_does_not_download_stranded_writes_at_every_check() {
     fork.resolve();
     fork.loser.kill();
     let segment = files(&fork.site.pieces.join(&fork.history).join("log")).pop().unwrap();
-    let downloads = |site: &Site| site.s3.requests(&["GET", segment.file_name().unwrap().to_str().unwrap()]).len();
-    let earlier = downloads(&fork.site);
+    // Requests of the killed servers may still arrive at the first endpoint.
+    let s3 = fork.site.s3.another_endpoint();
     // The retention is checked four times in each base interval.
-    fork.restart_winner(&[("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "1s")]);
+    fork.restart_winner(&[("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "1s"), ("OMBAK_ARCHIVE_S3_ENDPOINT", &s3.endpoint)]);
     wait_until("there are several new base backups", || {
         add(&fork.winner, "k", None, 1);
         fork.winner.logged("a new base backup").len() >= 5
     });
     // The status report and the retention each count the stranded writes once.
-    let count = downloads(&fork.site) - earlier;
+    let count = s3.requests(&["GET", segment.file_name().unwrap().to_str().unwrap()]).len();
     assert!((1..=2).contains(&count), "{count} downloads");
 }
 
