@@ -185,6 +185,21 @@ fn a_retried_batch_keeps_its_order_if_only_its_writes_have_keys() {
 }
 
 #[test]
+fn a_batch_is_refused_if_its_header_is_the_own_key_of_another_write_to_the_same_object() {
+    let server = &Server::start_with(&[ALLOW_ORIGIN]);
+    let path = "/v1/types/counters/buckets/b/write";
+    let batch = |other: &str| {
+        let own = json!({ "key": "k", "increment": 1, "idempotency_key": "x" });
+        json!({ "writes": [{ "key": other, "increment": 1 }, own] }).to_string()
+    };
+    let (status, body, _) = Client::of(server).send("POST", path, &["Idempotency-Key: x"], &batch("k"));
+    assert!(status == 422 && body.contains("writes[1].idempotency_key equals"), "{body}");
+    assert_eq!(Client::of(server).text("GET", &key("counters", "k"), "").0, 404);
+    send_keyed(server, &format!("POST {path}"), "x", &batch("other"));
+    assert_eq!(["k", "other"].map(|name| Client::of(server).get(&key("counters", name))["value"].take()), [1, 1]);
+}
+
+#[test]
 fn a_retry_succeeds_without_effect_whatever_has_happened_since() {
     let server = &Server::start_with(&[("OMBAK_DELETE_MODE", "immediate")]);
     server.create_type("strong", r#"{"consistent":true}"#);

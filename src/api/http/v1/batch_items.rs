@@ -168,6 +168,11 @@ impl Item {
         key.as_ref().is_some_and(|key| key != "null")
     }
 
+    /// The write's own idempotency key, if it is valid.
+    pub(super) fn own_key(&self) -> Option<IdempotencyKey> {
+        self.guarantees(&Guarantees::default()).ok()?.idempotency_key
+    }
+
     /// The kind of write, if the client may make it.
     pub(super) fn write(&self, shared: &Shared, access: &Access, name: &ObjectName) -> Result<Write, Problem> {
         if self.has_only_conditions {

@@ -73,6 +73,7 @@ pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
     if is_atomic {
         return transactions::write(call, &items, &body).await;
     }
+    check_own_keys(&items, call.guarantees.idempotency_key.as_ref())?;
     let Call { api, name, parameters, guarantees, access, receipt, exchange, .. } = call;
     let guarantees = Guarantees { returns_object: parameters.returns_body, ..guarantees.clone() };
     let keys = items.iter().map(|item| &item.target.key);
@@ -115,6 +116,21 @@ pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
         receipt.note_replayed();
     }
     Ok(response::json(StatusCode::OK, enclosed(br#"{"results":"#, all.json, b"]}\n")))
+}
+
+/// Refuses a batch in which a write has the same idempotency key as the writes to its object that use the header.
+fn check_own_keys(items: &[Item], of_batch: Option<&IdempotencyKey>) -> Result<(), Problem> {
+    let Some(of_batch) = of_batch else { return Ok(()) };
+    let uses_header = |key| items.iter().any(|item| !item.has_idempotency_key() && item.target.key == key);
+    let collides = |item: &Item| item.own_key().as_ref() == Some(of_batch) && uses_header(item.target.key.clone());
+    let Some(at) = items.iter().position(collides) else { return Ok(()) };
+    Err(Problem::new(
+        Code::INVALID,
+        format_args!(
+            "nothing was written, because writes[{at}].idempotency_key equals the Idempotency-Key header, which another \
+             write to the same key uses"
+        ),
+    ))
 }
 
 /// Consecutive writes of a batch that is not atomic. Each part runs in a task of its own.
@@ -197,7 +213,7 @@ impl BatchWrites for Part {
     }
 
     fn own_key(&self, at: usize) -> Option<IdempotencyKey> {
-        self.items[at].guarantees(&Guarantees::default()).ok()?.idempotency_key
+        self.items[at].own_key()
     }
 }
 
