@@ -69,6 +69,22 @@ def test_the_writes_of_a_lost_request_are_applied_once(proxy):
     assert (asyncio.run(db.counters("b").get("k")).value, len(retries)) == (4, 12)
 
 
+@pytest.mark.both_stores
+@pytest.mark.parametrize(("field", "context"), [("text", None), ("n", "AAAA")])
+def test_a_rejected_write_keeps_its_error_if_its_lost_request_had_a_later_write_to_its_key(proxy, field, context):
+    alone = Ombak(proxy.url).maps("b")
+    alone.put("k", {"text": "a", "n": 0})
+    with pytest.raises(NotApplied) as expected:
+        alone.update("k", {field: increment()}, context=context)
+    retries = []
+    maps = AsyncOmbak(proxy.url, on_retry=retries.append).maps("b")
+    proxy.fault = lambda _, data: "close" if b'{"results"' in data else None
+    calls = [("n", None), (field, context), ("n", None)]
+    first, error, last = together(lambda call: maps.update("k", {call[0]: increment()}, context=call[1]), calls)
+    assert (first, type(error), error.code, last) == (None, NotApplied, expected.value.code, None)
+    assert (alone.get("k")["n"], len(retries)) == (2, 2)
+
+
 def test_calls_continue_alone_if_their_request_is_refused(start):
     maps = AsyncOmbak(start(frame_size_bytes_max=50_000).url).maps("b")
     keys = list(map(str, range(30)))
