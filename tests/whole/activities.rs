@@ -144,6 +144,7 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
         entry("transactions", Job(job(500, transactions::transfer)), ""),
         entry("deadlines", Job(job(1000, deadlines::outlive)), ""),
         entry("removals", Job(job(0, removals::remove)), ""),
+        entry("backlog", Job(job(seldom, removals::outrun)), ""),
         entry("administration", Job(job(3000, administration::administer)), "ombak security"),
 
         entry("backup", Job(job(seldom, copies::backup)), "ombak backup, ombak restore"),

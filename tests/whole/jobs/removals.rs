@@ -3,11 +3,12 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use fastrand::Rng;
-use serde_json::json;
+use serde_json::{Value as Json, json};
 
 use super::sales::write;
-use super::{deadlines, insist};
-use crate::clients::{Outcome, json};
+use super::{at_once, deadlines, insist};
+use crate::clients::http::{Http, JSON};
+use crate::clients::{Failure, Outcome, json};
 use crate::program::Place;
 use crate::round::{OWN, Round, TICK};
 use crate::settings::SETTINGS;
@@ -31,10 +32,13 @@ fn lasting_bucket() -> [String; 2] {
     [deadlines::TYPE.to_owned(), format!("{OWN}removals")]
 }
 
+fn deadline_in(lifetime: Duration) -> Json {
+    json!({ "until_register": humantime::format_rfc3339_millis(SystemTime::now() + lifetime).to_string() })
+}
+
 fn set_deadline(place: &Place, [bucket_type, bucket]: &[String; 2], key: &str, lifetime: Duration) -> Outcome {
-    let until = humantime::format_rfc3339_millis(SystemTime::now() + lifetime).to_string();
     let path = format!("/v1/types/{bucket_type}/buckets/{bucket}/keys/{key}");
-    write(place, "POST", &path, &json!({ "update": { "until_register": until } })).map(drop)
+    write(place, "POST", &path, &json!({ "update": deadline_in(lifetime) })).map(drop)
 }
 
 /// The stored keys, including expired ones, each with whether it is doomed by a near or past deadline.
@@ -88,5 +92,29 @@ pub fn remove(round: &Round, _: &Place, _: &mut Rng) -> Outcome {
         assert_eq!(live, [1 + 2 * pass, 2], "the number of live maps differs");
         insist(round, |place| place.run(&["props", "reset", &buckets[1].join("/")]));
     }
+    Ok(())
+}
+
+/// Batches write maps that expire at once, faster than the server removes them, so the server slows the batches down.
+pub fn outrun(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
+    const WRITERS: usize = 32;
+    const BATCHES: usize = 6;
+    const BATCH_MAPS: usize = 100;
+    let bucket = [deadlines::TYPE.to_owned(), format!("{OWN}backlog-{}", random.u32(..))];
+    let path = format!("/v1/types/{}/buckets/{}/write", bucket[0], bucket[1]);
+    let send = |place: &Place, prefix: &str| {
+        let update = |at| deadline_in(if at == 0 { LATE } else { Duration::ZERO });
+        let writes = (0..BATCH_MAPS).map(|at| json!({ "key": format!("{prefix}-{at}"), "update": update(at) }));
+        let body = json!({ "writes": Vec::from_iter(writes) }).to_string();
+        let answer = Http::open(place)?.call("POST", &path, JSON, body.as_bytes())?.json()?;
+        let failed = answer["results"].as_array().unwrap().iter().find(|result| result["status"] != 204);
+        failed.map_or(Ok(()), |result| Err(Failure::new(result.to_string())))
+    };
+    at_once(round, 0..WRITERS, |writer| {
+        (0..BATCHES).for_each(|batch| insist(round, |place| send(place, &format!("{writer}-{batch}"))));
+        Ok(())
+    })?;
+    let live = wait_for_removals(round, || insist(round, |place| stored_keys(place, &bucket)));
+    assert_eq!(live, WRITERS * BATCHES, "the number of live maps differs");
     Ok(())
 }
