@@ -21,13 +21,20 @@ pub(crate) type Check<'a> = dyn Fn(Vec<ObjectName>) -> BoxFuture<'a, Vec<QueueEn
 
 pub(crate) trait ExpiryQueue: Sync {
     /// Replaces some of this server's due entries with those that `check` returns. If more may be due, this
-    /// returns for how long. `check` gets about `entries_max` objects at most. Only one call may run at a time.
+    /// returns for how long. `entries_max` limits the objects in each call of `check`, and is a multiple of
+    /// [`PAGE_ENTRIES`]. Only one call may run at a time.
     fn process<'a>(
         &'a self,
         now: Duration,
         entries_max: usize,
         check: &'a Check<'a>,
     ) -> StoreFuture<'a, Option<Duration>>;
+
+    /// Tells the other servers how long this server takes for a check while it is late, and zero otherwise. Returns the
+    /// time in which this server may add one entry without outrunning the slowest late server among the others.
+    fn exchange_pace(&self, _own: Duration) -> Duration {
+        Duration::ZERO
+    }
 
     /// Adds the entries from one step of a rebuild, and then saves the rebuild's progress.
     fn save_rebuild(&self, entries: Vec<QueueEntry>, progress: Bytes) -> StoreFuture<'_, ()>;

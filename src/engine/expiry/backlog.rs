@@ -1,13 +1,16 @@
 //! Slows down writes to objects that can expire while the removal of expired objects is late. Priorities alone cannot
 //! make that one task keep up with any number of writers.
+//!
+//! Writes wait for the checks of this server's own removal. If another server is late, writes follow its pace too.
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use crate::engine::EngineError;
 
@@ -17,18 +20,38 @@ const CHECKS_PER_WRITE: usize = 2;
 const CREDIT_MAX: usize = 4096 * CHECKS_PER_WRITE;
 /// If no check ends for this long, the removal is stuck, and writes need no credit until the next check ends.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// How far writes may run ahead of another server's pace.
+const PEER_BURST: Duration = Duration::from_secs(1);
 
 pub(in crate::engine) struct Backlog {
     /// While the removal is late, each check adds a permit, and writes use up the permits.
     credit: RwLock<Option<Arc<Semaphore>>>,
-    checked_at: Mutex<Instant>,
+    checks: Mutex<Checks>,
+    /// The nanoseconds for each write that the slowest other server needs, or 0 if none is late.
+    peer_pause_ns: AtomicU64,
+    /// The time up to which writes have used up the pace of that server.
+    paced_until: tokio::sync::Mutex<Instant>,
     /// The delay after the last checks, and the time from which it grows. `None` until a bucket has an expiry.
     delay: Mutex<Option<(Duration, Instant)>>,
 }
 
+struct Checks {
+    last_at: Instant,
+    since: Instant,
+    /// The checks after `since`, or `None` if the removal was stuck meanwhile.
+    count: Option<usize>,
+}
+
 impl Default for Backlog {
     fn default() -> Self {
-        Self { credit: RwLock::default(), checked_at: Mutex::new(Instant::now()), delay: Mutex::default() }
+        let now = Instant::now();
+        Self {
+            credit: RwLock::default(),
+            checks: Mutex::new(Checks { last_at: now, since: now, count: None }),
+            peer_pause_ns: AtomicU64::new(0),
+            paced_until: now.into(),
+            delay: Mutex::default(),
+        }
     }
 }
 
@@ -38,18 +61,38 @@ impl Backlog {
         self.delay.lock().map_or(Duration::ZERO, |(delay, since)| delay + since.elapsed())
     }
 
-    /// Waits until writes to so many objects may begin.
+    /// Waits until a request may write to this number of objects.
     ///
     /// # Errors
     /// [`EngineError::Timeout`] if that takes longer than `limit`.
     pub(in crate::engine) async fn admit(&self, objects: usize, limit: Duration) -> Result<(), EngineError> {
-        let Some(credit) = self.credit.read().clone() else { return Ok(()) };
-        Box::pin(timeout(limit, self.take_credit(credit, objects))).await.map_err(|_| EngineError::Timeout)
+        if self.credit.read().is_none() && self.peer_pause().is_zero() {
+            return Ok(());
+        }
+        let waiting = async {
+            self.follow_peer(objects).await;
+            self.take_credit(objects).await;
+        };
+        Box::pin(timeout(limit, waiting)).await.map_err(|_| EngineError::Timeout)
     }
 
-    async fn take_credit(&self, credit: Arc<Semaphore>, objects: usize) {
+    fn peer_pause(&self) -> Duration {
+        Duration::from_nanos(self.peer_pause_ns.load(Ordering::Relaxed))
+    }
+
+    async fn follow_peer(&self, objects: usize) {
+        let mut paced_until = self.paced_until.lock().await;
+        let pause = self.peer_pause() * objects as u32;
+        if *paced_until > Instant::now() + PEER_BURST && !pause.is_zero() {
+            sleep_until(*paced_until - PEER_BURST).await;
+        }
+        *paced_until = Instant::now().max(*paced_until) + pause;
+    }
+
+    async fn take_credit(&self, objects: usize) {
+        let Some(credit) = self.credit.read().clone() else { return };
         let mut acquiring = pin!(credit.acquire_many((objects * CHECKS_PER_WRITE) as u32));
-        let stuck_at = || *self.checked_at.lock() + PATIENCE;
+        let stuck_at = || self.checks.lock().last_at + PATIENCE;
         while Instant::now() < stuck_at() {
             if let Ok(permits) = timeout_at(stuck_at(), &mut acquiring).await {
                 // The semaphore is closed when the removal has caught up.
@@ -62,11 +105,26 @@ impl Backlog {
         self.delay.lock().get_or_insert_with(|| (Duration::ZERO, Instant::now()));
     }
 
-    pub(super) fn note_checks(&self, checks: usize) {
-        *self.checked_at.lock() = Instant::now();
+    pub(super) fn note_checks(&self, count: usize) {
+        let (now, mut checks) = (Instant::now(), self.checks.lock());
+        checks.count = checks.count.filter(|_| now < checks.last_at + PATIENCE).map(|earlier| earlier + count);
+        checks.last_at = now;
+        drop(checks);
         if let Some(credit) = &*self.credit.read() {
-            credit.add_permits(checks.min(CREDIT_MAX.saturating_sub(credit.available_permits())));
+            credit.add_permits(count.min(CREDIT_MAX.saturating_sub(credit.available_permits())));
         }
+    }
+
+    /// The mean time for a check since the last call, unless the removal was stuck.
+    pub(super) fn take_pace(&self) -> Option<Duration> {
+        let checks = &mut *self.checks.lock();
+        let since = std::mem::replace(&mut checks.since, Instant::now());
+        since.elapsed().checked_div(checks.count.replace(0)? as u32)
+    }
+
+    /// Takes the result of [`exchange_pace`](crate::store::expiry_queue::ExpiryQueue::exchange_pace).
+    pub(super) fn note_peer_pace(&self, pace: Duration) {
+        self.peer_pause_ns.store(pace.as_nanos() as u64 * CHECKS_PER_WRITE as u64, Ordering::Relaxed);
     }
 
     /// Begins or ends the limit on writes. Returns whether writers are about to wait for the next checks.
@@ -128,6 +186,18 @@ mod tests {
         assert!(poll!(pin!(backlog.admit(1, NO_LIMIT))).is_ready());
         backlog.note_checks(1);
         assert!(matches!(backlog.admit(1, PATIENCE / 2).await, Err(EngineError::Timeout)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stuck_removal_has_no_pace_for_other_servers_to_follow() {
+        let backlog = Backlog::default();
+        backlog.take_pace();
+        for (time, pace) in [(PATIENCE / 2, Some(PATIENCE / 20)), (PATIENCE, None), (PATIENCE / 4, Some(PATIENCE / 40))]
+        {
+            tokio::time::advance(time).await;
+            backlog.note_checks(10);
+            assert_eq!(backlog.take_pace(), pace);
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -19,8 +19,8 @@ use crate::support::telemetry::task::{self, AbortOnDropHandle};
 
 /// All entries of one second become due together, so they may take that long.
 const LATE_AFTER: Duration = Duration::from_secs(1);
-/// A late removal from a shared store checks so many objects at once, because each check waits for several round trips.
-/// With Cassandra, this is half of the requests that a server sends concurrently.
+/// The number of concurrent checks of a late removal from a shared store, where each check waits for several round
+/// trips. With Cassandra, this is half of the requests that a server sends concurrently.
 const LATE_ENTRIES: usize = 512;
 
 /// Starts the task. It ends when the result is dropped.
@@ -53,6 +53,7 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
         if rules.latest > 0 {
             inner.expiry_backlog.note_start();
             report(process_due(&inner, known.1).await);
+            exchange_pace(&inner, false);
         }
         // Entries become due at whole seconds.
         let into_second = Duration::from_millis(inner.clock.wall().subsec_millis().into());
@@ -87,6 +88,7 @@ async fn process_due(inner: &Inner, is_awaited: bool) -> Result<(), StoreError> 
         is_late = delay > if is_awaited { LATE_AFTER } else { PAUSE + LATE_AFTER };
         // Passing a stretch of the queue without entries is progress too.
         inner.expiry_backlog.note_checks(PAGE_ENTRIES.saturating_sub(checked.swap(0, Ordering::Relaxed)));
+        exchange_pace(inner, is_late);
         let has_waiting_writers = inner.expiry_backlog.note_delay(delay, is_late);
         if has_waiting_writers || (is_late && is_awaited) {
             pacer = inner.removers.skip_rest();
@@ -95,4 +97,9 @@ async fn process_due(inner: &Inner, is_awaited: bool) -> Result<(), StoreError> 
         }
     }
     Ok(())
+}
+
+fn exchange_pace(inner: &Inner, is_late: bool) {
+    let own = inner.expiry_backlog.take_pace().filter(|_| is_late);
+    inner.expiry_backlog.note_peer_pace(inner.store.expiry_queue().exchange_pace(own.unwrap_or_default()));
 }

@@ -49,6 +49,9 @@ struct State {
     refreshed_at: Option<Instant>,
     /// This server's place among the running servers, and their number.
     rank: Option<(usize, usize)>,
+    /// The pace that this server announces, and the slowest one that the other servers have announced.
+    own_pace: Duration,
+    peer_pace: Duration,
     positions_s: [u64; SHARDS],
     progress: Option<Column>,
     gaps: Vec<Gap>,
@@ -154,7 +157,7 @@ impl SharedQueue {
         }
         let actor = leases.grant().ok_or(StoreError::NotGranted)?.actor;
         let now = requests.clock.wall();
-        let mut announcement = rows::raise(self.id, Kind::Server, actor.0, now);
+        let mut announcement = rows::announce(self.id, actor.0, now, self.state.lock().own_pace);
         if self.state.lock().rank.is_some_and(|(rank, _)| rank == 0) {
             let slots = leases.slots_of_queue().await.map_err(|error| error.told(true))?;
             announcement.changes.extend(slots.iter().filter_map(|slot| gap_of(&*requests.database, slot)));
@@ -173,9 +176,16 @@ impl SharedQueue {
         let state = &mut *self.state.lock();
         let mut servers = Vec::new();
         state.gaps.clear();
+        state.peer_pace = Duration::ZERO;
         for (kind, number, column) in found.iter().filter_map(rows::decode_state) {
             match kind {
-                Kind::Server => servers.extend((later(column.time, SILENCE_MAX) >= now).then_some(number)),
+                Kind::Server if later(column.time, SILENCE_MAX) < now => {}
+                Kind::Server => {
+                    servers.push(number);
+                    if number != actor.0 {
+                        state.peer_pace = state.peer_pace.max(rows::pace_in(column));
+                    }
+                }
                 Kind::Position => state.positions_s[number as usize % SHARDS] = column.time.0 / 1_000_000,
                 Kind::Progress if state.progress.as_ref().is_some_and(|own| own.time > column.time) => {}
                 Kind::Progress => state.progress = Some(column.clone()),
@@ -262,6 +272,16 @@ impl ExpiryQueue for SharedQueue {
             }
             Ok(delay)
         })
+    }
+
+    fn exchange_pace(&self, own: Duration) -> Duration {
+        let shards = (0..SHARDS).filter_map(|number| self.own_position(number)).count();
+        let state = &mut *self.state.lock();
+        // Every server adds entries, which spread evenly over all shards.
+        let servers = state.rank.map_or(0, |(_, count)| count);
+        state.own_pace = own * (servers * shards) as u32 / SHARDS as u32;
+        let is_known = state.refreshed_at.is_some_and(|at| at.elapsed() < SILENCE_MAX);
+        if is_known { state.peer_pace } else { Duration::ZERO }
     }
 
     fn save_rebuild(&self, entries: Vec<QueueEntry>, progress: Bytes) -> StoreFuture<'_, ()> {

@@ -1,6 +1,7 @@
 //! The rows of the [expiry queue](super::expiry_queue), and of the state that its readers share.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use sha2::{Digest, Sha256};
@@ -39,7 +40,7 @@ impl QueueId {
 /// The kinds of shared state. Each row has a number, and a time that only increases. That time is the row's timestamp.
 #[derive(Clone, Copy)]
 pub(super) enum Kind {
-    /// When the server with an actor last announced itself.
+    /// When the server with an actor last announced itself. The value has its [pace](announce).
     Server = 0,
     /// Before which time all entries of a shard have been checked.
     Position = 1,
@@ -65,6 +66,17 @@ pub(super) fn state_mutation(id: QueueId, changes: Vec<Change>) -> Mutation {
 
 pub(super) fn raise(id: QueueId, kind: Kind, number: u64, time: Time) -> Mutation {
     state_mutation(id, vec![put_time(kind, number, time)])
+}
+
+/// `pace` is the time in which each server may add one entry without outrunning this server.
+pub(super) fn announce(id: QueueId, actor: u64, time: Time, pace: Duration) -> Mutation {
+    let value = Bytes::copy_from_slice(&(pace.as_nanos() as u64).to_be_bytes());
+    state_mutation(id, vec![put(Kind::Server as u64, &actor.to_be_bytes(), Column { value, time })])
+}
+
+/// Release 0.6.0 announces no pace.
+pub(super) fn pace_in(announcement: &Column) -> Duration {
+    Duration::from_nanos((&announcement.value[..]).try_get_u64().unwrap_or(0))
 }
 
 pub(super) fn put_progress(id: QueueId, progress: Column) -> Mutation {

@@ -8,16 +8,15 @@ use crate::domain::content::Content;
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::SetOperation;
 use crate::domain::selection::Selection;
-use crate::engine::Engine;
 use crate::store::Objects;
-use crate::store::cassandra::{CassandraOptions, CassandraStore, Precautions};
+use crate::store::cassandra::Precautions;
 use crate::support::join::try_join_all;
 use crate::support::receipt::Receipt;
-use crate::tests::store::support::{bucket, engine_options};
+use crate::tests::store::support::bucket;
 use bytes::Bytes;
-use tokio::time::Instant;
 
-use super::cluster::{Cluster, Network, ServerLink, TestClock, Traffic};
+use super::cluster::{Cluster, Network, Traffic};
+use super::front::Front;
 use super::world::{DEMAND, Server, World, increment, name, set};
 
 /// How many members are written or removed at the same time.
@@ -143,10 +142,7 @@ async fn a_put_reads_no_large_value_that_it_replaces() {
 
 #[tokio::test(start_paused = true)]
 async fn concurrent_first_updates_of_a_bucket_write_its_mark_once() {
-    let link = ServerLink::new(&Cluster::new(Network::Calm, 1), 0, Duration::ZERO);
-    let clock = TestClock::new(Instant::now(), Duration::from_secs(1_800_000_000));
-    let store = CassandraStore::open(link.clone(), clock, CassandraOptions::new(1 << 32)).await.unwrap();
-    let engine = Engine::start(Arc::new(store), engine_options()).await.unwrap();
+    let Front { link, engine, .. } = &Front::start(Network::Calm).await;
     link.delay_writes(Duration::from_millis(1));
     let changes = async |name, clients| {
         let bucket = bucket(name);

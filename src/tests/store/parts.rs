@@ -21,6 +21,7 @@ use crate::domain::props::BucketProps;
 use crate::domain::refusal::{FinalRefusal, Reason};
 use crate::store::Store;
 use crate::store::cassandra::{CassandraOptions, CassandraStore, Clock};
+use crate::store::expiry_queue::PAGE_ENTRIES;
 use crate::store::used_keys::{KeyLimits, KeyedWrite, Reserved};
 use crate::support::receipt::{Receipt, StoreError};
 use crate::support::wall_clock;
@@ -117,7 +118,7 @@ impl Subject {
             let again = names.into_iter().filter_map(|name| Some(QueueEntry { due_s: again_s?, name })).collect();
             Box::pin(async { again })
         };
-        while self.store.expiry_queue().process(self.now(), 128, &check).await.unwrap().is_some() {}
+        while self.store.expiry_queue().process(self.now(), PAGE_ENTRIES, &check).await.unwrap().is_some() {}
         checked.into_inner().unwrap()
     }
 }
