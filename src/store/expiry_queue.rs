@@ -32,7 +32,7 @@ pub(crate) trait ExpiryQueue: Sync {
 
     /// Tells the other servers how long this server takes for a check while it is late, and zero otherwise. Returns the
     /// time in which this server may add one entry without outrunning the slowest late server among the others.
-    fn exchange_pace(&self, _own: Duration) -> Duration {
+    fn exchange_pace(&self, _time_per_check: Duration) -> Duration {
         Duration::ZERO
     }
 

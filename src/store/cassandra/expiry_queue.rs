@@ -274,12 +274,12 @@ impl ExpiryQueue for SharedQueue {
         })
     }
 
-    fn exchange_pace(&self, own: Duration) -> Duration {
+    fn exchange_pace(&self, time_per_check: Duration) -> Duration {
         let shards = (0..SHARDS).filter_map(|number| self.own_position(number)).count();
         let state = &mut *self.state.lock();
         // Every server adds entries, which spread evenly over all shards.
         let servers = state.rank.map_or(0, |(_, count)| count);
-        state.own_pace = own * (servers * shards) as u32 / SHARDS as u32;
+        state.own_pace = time_per_check * (servers * shards) as u32 / SHARDS as u32;
         let is_known = state.refreshed_at.is_some_and(|at| at.elapsed() < SILENCE_MAX);
         if is_known { state.peer_pace } else { Duration::ZERO }
     }

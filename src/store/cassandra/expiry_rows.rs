@@ -40,7 +40,7 @@ impl QueueId {
 /// The kinds of shared state. Each row has a number, and a time that only increases. That time is the row's timestamp.
 #[derive(Clone, Copy)]
 pub(super) enum Kind {
-    /// When the server with an actor last announced itself. The value has its [pace](announce).
+    /// When the server with an actor last announced itself. The row's value is that server's [pace](announce).
     Server = 0,
     /// Before which time all entries of a shard have been checked.
     Position = 1,

@@ -128,7 +128,7 @@ fn check_own_keys(items: &[Item], of_batch: Option<&IdempotencyKey>) -> Result<(
         Code::INVALID,
         format_args!(
             "nothing was written, because writes[{at}].idempotency_key equals the Idempotency-Key header, which another \
-             write to the same key uses"
+             write to the same object uses"
         ),
     ))
 }
