@@ -13,7 +13,7 @@ use super::error::{DumpError, shown_object};
 use super::generated::record::Kind;
 use super::generated::{self as pb, RECORD_KEY};
 use crate::domain::cell::{Cell, Path};
-use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::key::{BucketName, LEDGER_TYPE, ObjectName};
 use crate::engine::next_page;
 use crate::store::pacing::Pacer;
 use crate::store::{OpenObject, Snapshot, records};
@@ -36,6 +36,7 @@ pub(crate) struct Chunk {
 /// How far a backup is after a chunk.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Progress {
+    /// The objects of clients, without the entries of the ledger.
     pub(crate) objects: u64,
     pub(crate) map_entries: u64,
     /// An estimate, if the store has one.
@@ -50,10 +51,10 @@ impl Backup {
     /// Begins to read, on a thread that may wait for the disk. It holds no `memory` while it waits for the caller.
     pub(crate) fn start(snapshot: Box<dyn Snapshot>, without_security: bool, memory: Allowance, spill: Spill) -> Self {
         let (chunks, receiver) = mpsc::channel(1);
-        let (records, (ready, path, manifest)) = (Vec::with_capacity(2 * CHUNK_BYTES), Default::default());
+        let (records, (ready, path, manifest, objects)) = (Vec::with_capacity(2 * CHUNK_BYTES), Default::default());
         let pacer = Pacer::begin();
         let mut encoder =
-            Encoder { snapshot, chunks: chunks.clone(), memory, spill, pacer, ready, records, path, manifest };
+            Encoder { snapshot, chunks: chunks.clone(), memory, spill, pacer, ready, records, path, manifest, objects };
         let reading = async move {
             let read = tokio::select! {
                 read = encoder.run(without_security) => read,
@@ -87,6 +88,7 @@ struct Encoder {
     /// The path of the last cell.
     path: Path,
     manifest: pb::Manifest,
+    objects: u64,
 }
 
 impl Encoder {
@@ -133,6 +135,7 @@ impl Encoder {
     async fn push_object(&mut self, name: &ObjectName, object: OpenObject) -> Result<(), DumpError> {
         let OpenObject { values, mut pages } = object;
         let ObjectName { bucket: BucketName { bucket_type, bucket }, key } = name.clone();
+        self.objects += u64::from(bucket_type != LEDGER_TYPE);
         self.push(Kind::Object(pb::Object { bucket_type, bucket, key }))?;
         self.path = Path::root();
         self.push_cells(values.all())?;
@@ -168,7 +171,7 @@ impl Encoder {
         let encoded = record.encode_length_delimited(&mut self.records);
         encoded.map_err(|error| StoreError::failed(error.to_string()))?;
         if self.records.len() >= CHUNK_BYTES || is_complete {
-            let pb::Manifest { objects, map_entries, .. } = self.manifest;
+            let (objects, map_entries) = (self.objects, self.manifest.map_entries);
             let progress = Progress { objects, map_entries, percent: self.snapshot.percent_read(), is_complete };
             let records = mem::replace(&mut self.records, Vec::with_capacity(2 * CHUNK_BYTES));
             self.ready.push(Chunk { records: self.spill.hold(records), progress, memory: Reservation::default() });

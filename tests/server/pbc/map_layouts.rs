@@ -130,6 +130,8 @@ fn a_restored_server_and_a_promoted_standby_know_the_layouts_of_a_bucket() {
     let dump = primary.ombak(&["backup", "--to", "-"]).stdout;
     let summary = succeeded(restore(embedded(&dir.path().join("unused")), &dump, &["--verify"]));
     assert!(summary.contains("objects: 1\nplain values: 0\n"), "{summary}");
+    let saved = primary.printed(&["backup", "--to", dir.path().join("dump").to_str().unwrap()]);
+    assert!(saved.contains(", 1 objects,"), "{saved}");
     let mut standby = Server::start_on(&dir.path().join("standby"), &[("OMBAK_STANDBY_OF_ARCHIVE", &url)]);
     standby.printed(&["promote", "--lossless"]);
     for server in [&restored(&dir.path().join("restored"), &dump), &standby] {
