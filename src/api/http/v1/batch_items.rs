@@ -170,7 +170,7 @@ impl Item {
 
     /// The write's own idempotency key, if it is valid.
     pub(super) fn own_key(&self) -> Option<IdempotencyKey> {
-        self.guarantees(&Guarantees::default()).ok()?.idempotency_key
+        self.has_idempotency_key().then(|| self.guarantees(&Guarantees::default()).ok()?.idempotency_key)?
     }
 
     /// The kind of write, if the client may make it.
