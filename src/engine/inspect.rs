@@ -188,12 +188,29 @@ impl Engine {
         range: MemberRange,
         receipt: &mut Receipt,
     ) -> Result<(Members, CausalContext), InspectError> {
+        // A busy set needs a longer read if its first members are removed meanwhile.
+        match self.read_members(name, path, &range, range.count_max.saturating_add(2), receipt).await {
+            Err(InspectError::Engine(EngineError::Store(StoreError::Changing))) => {
+                Box::pin(self.read_members(name, path, &range, usize::MAX, receipt)).await
+            }
+            members => members,
+        }
+    }
+
+    async fn read_members(
+        &self,
+        name: &ObjectName,
+        path: &Path,
+        range: &MemberRange,
+        keys_max: usize,
+        receipt: &mut Receipt,
+    ) -> Result<(Members, CausalContext), InspectError> {
         let (kind, _) = self.find(name, path, None, receipt).await?;
         if !kind.is_set() {
             return Err(InspectError::NotASet);
         }
-        let from = range.from.map(|member| CellKey { path: path.clone(), element: Element::Member(member) });
-        let mut pages = self.open_part(name, path, (from, range.count_max.saturating_add(2)), receipt).await?;
+        let from = range.from.clone().map(|member| CellKey { path: path.clone(), element: Element::Member(member) });
+        let mut pages = self.open_part(name, path, (from, keys_max), receipt).await?;
         let mut found = Members::default();
         let mut size_bytes = 0;
         while let Some(page) = pages.next(&mut receipt.memory).await? {
