@@ -223,7 +223,7 @@ case $1 in
         cargo_test --test server -- migration::any_store::passes::{a_pass_replaces,large_objects} ;;
     # tests/long.sh has the large values and the copies too.
     cassandra-whole)
-        OMBAK_WHOLE_ACTIVITIES=small-objects,sets,queues,expiry,deadlines,removals,transfers,http,v1,listings,index-queries,field-indexes,parts,watches,monitors,top,properties,consistent,layouts,batches,retries,rewrites,changes,search,administration,backup,stop \
+        OMBAK_WHOLE_ACTIVITIES=small-objects,sets,queues,expiry,deadlines,removals,backlog,transfers,http,v1,listings,index-queries,field-indexes,parts,watches,monitors,top,properties,consistent,layouts,batches,retries,rewrites,changes,search,administration,backup,stop \
             whole 25 promises ;;
     # Three of these tests start their own nodes, with shifted clocks.
     cassandra-releases) cargo_test --test cassandra releases:: ;;

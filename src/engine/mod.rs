@@ -154,6 +154,7 @@ struct Inner {
     store: Arc<dyn Store>,
     clock: Arc<HybridClock>,
     locks: ObjectLocks,
+    shared_slots: tokio::sync::Semaphore,
     large: LargeRequests,
     buckets: Buckets,
     options: EngineOptions,
@@ -467,7 +468,7 @@ impl Inner {
     /// Removes the tombstones of an object, if they are still those that the context names.
     async fn reap(self: Arc<Self>, name: ObjectName, context: CausalContext) -> Result<(), EngineError> {
         self.consult_datacenters(&name).await?;
-        let _permit = self.uncounted_permit(&name, 0, self.majority_in(&name.bucket)).await?;
+        let _permit = self.uncounted_permit(&name, self.majority_in(&name.bucket)).await?;
         let Some(props) = self.buckets.props(&name.bucket) else { return Ok(()) };
         let demand = self.majority_of(&props);
         let resolve = |seen: LiveCells| {

@@ -106,7 +106,7 @@ impl Inner {
     async fn resolve_race(&self, name: &ObjectName) -> Result<(), EngineError> {
         self.buckets.catch_up().await;
         let Some(props) = self.object_props(&name.bucket).filter(|props| !props.allow_mult) else { return Ok(()) };
-        let _permit = self.uncounted_permit(name, 0, self.majority_in(&name.bucket)).await?;
+        let _permit = self.uncounted_permit(name, self.majority_in(&name.bucket)).await?;
         self.remove_losers(name, &props, self.majority_of(&props)).await.map(drop)
     }
 

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use tokio::sync::Semaphore;
+
 use super::clock::HybridClock;
+use super::coordinator::permit::SHARED_SLOTS;
 use super::expiry::expirer;
 use super::known_marks::KnownMarks;
 use super::large::LargeRequests;
@@ -30,6 +33,7 @@ impl Engine {
             store,
             clock,
             locks: ObjectLocks::new(),
+            shared_slots: Semaphore::new(SHARED_SLOTS),
             large: LargeRequests::new(),
             buckets,
             options,

@@ -20,21 +20,15 @@ pub(crate) const PAGE_ENTRIES: usize = 128;
 pub(crate) type Check<'a> = dyn Fn(Vec<ObjectName>) -> BoxFuture<'a, Vec<QueueEntry>> + Sync + 'a;
 
 pub(crate) trait ExpiryQueue: Sync {
-    /// Replaces some of this server's due entries with those that `check` returns. If more may be due, this
-    /// returns for how long. `entries_max` limits the objects in each call of `check`, and is a multiple of
-    /// [`PAGE_ENTRIES`]. Only one call may run at a time.
+    /// Replaces some of this server's due entries with those that `check` returns. Returns `None` if no more were due
+    /// at `now`. `entries_max` limits the objects in each call of `check`, and is a multiple of [`PAGE_ENTRIES`]. Only
+    /// one call may run at a time.
     fn process<'a>(
         &'a self,
         now: Duration,
         entries_max: usize,
         check: &'a Check<'a>,
-    ) -> StoreFuture<'a, Option<Duration>>;
-
-    /// Tells the other servers how long this server takes for a check while it is late, and zero otherwise. Returns the
-    /// time in which this server may add one entry without outrunning the slowest late server among the others.
-    fn exchange_pace(&self, _time_per_check: Duration) -> Duration {
-        Duration::ZERO
-    }
+    ) -> StoreFuture<'a, Option<Remaining>>;
 
     /// Adds the entries from one step of a rebuild, and then saves the rebuild's progress.
     fn save_rebuild(&self, entries: Vec<QueueEntry>, progress: Bytes) -> StoreFuture<'_, ()>;
@@ -44,6 +38,15 @@ pub(crate) trait ExpiryQueue: Sync {
 
     /// Reads the latest state, even if another server is responsible.
     fn current_rebuild_state(&self) -> StoreFuture<'_, RebuildState>;
+}
+
+/// Describes the entries that are still due after a step.
+#[derive(Default)]
+pub(crate) struct Remaining {
+    /// For how long the oldest one has been due.
+    pub(crate) delay: Duration,
+    /// Whether their number limited the step. A step can also end at the boundary of a partition.
+    pub(crate) has_full_page: bool,
 }
 
 #[derive(Default)]

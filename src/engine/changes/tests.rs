@@ -140,7 +140,7 @@ async fn a_server_that_does_not_hear_of_the_feed_leaves_no_gap() {
 async fn no_object_is_written_without_its_entry() {
     let fronts = Front::two().await;
     retain(&fronts[0], 1).await.unwrap();
-    fronts[1].link.fail(|call| matches!(call, Call::Publish).then_some(DatabaseError::Overloaded));
+    fronts[1].link.fail(|call| matches!(call, Call::Publish(_)).then_some(DatabaseError::Overloaded));
     write(&fronts[1], "k").await.unwrap_err();
     assert!(Mirror::begin(&fronts[0]).await.keys.is_empty());
 }

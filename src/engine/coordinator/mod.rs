@@ -4,7 +4,7 @@
 //! object's lock. [`Coordinator::commit`] stores the delta together with the idempotency key.
 
 mod change;
-mod permit;
+pub(super) mod permit;
 mod result;
 mod transaction;
 
@@ -99,10 +99,11 @@ impl<'a> Coordinator<'a> {
             if let Some(datacenters) = datacenters {
                 Box::pin(self.prepare_remote(write, datacenters)).await?;
             }
-            if write.expiry.is_on() {
-                write.engine.inner.expiry_backlog.admit(1, write.demand.timeout).await?;
-                self.assumes_alive = write.kind.is_update();
-            }
+            let _admission = match write.expiry.is_on() {
+                true => write.engine.inner.expiry_backlog.admit(1, write.demand.timeout).await?,
+                false => None,
+            };
+            self.assumes_alive = write.expiry.is_on() && write.kind.is_update();
             loop {
                 let turn = self.lock(write, change.size()).await?;
                 if write.consistency.is_some() && Box::pin(is_late(write, receipt)).await? {

@@ -1,6 +1,10 @@
-//! Acquires the right to write an object. A write takes its memory, then its turn to claim, and then the object's lock.
+//! Acquires the right to write an object. A write takes its memory, then its turn to claim, then the object's lock, and
+//! then its slot in a shared store.
 
 use std::time::Duration;
+
+use tokio::sync::SemaphorePermit;
+use tokio::time::timeout;
 
 use crate::domain::dot::Time;
 use crate::domain::expiry::Expiry;
@@ -18,6 +22,7 @@ pub(in crate::engine) struct ObjectPermit<'a> {
     _lock: ObjectLock<'a>,
     _write: Option<WritePermit>,
     _claim: Option<Box<ClaimTurn<'a>>>,
+    _slot: Option<SemaphorePermit<'a>>,
 }
 
 /// The right to claim an object, which one request of a server has at a time. A conditional write takes the object's
@@ -27,6 +32,9 @@ struct ClaimTurn<'a> {
     _lock: ObjectLock<'a>,
 }
 
+/// The number of clients' writes that a server sends to a shared store at a time. Further writes wait before their
+/// deadline begins. In the store's own queue, they would wait for each of their steps, and all of them would time out.
+pub(in crate::engine) const SHARED_SLOTS: usize = 1024;
 /// The memory for a write, without the bytes of its name and value.
 const WRITE_BYTES: usize = 4096;
 
@@ -40,6 +48,10 @@ impl Inner {
     async fn write_memory(&self, bytes: usize, patience: Duration) -> Result<Option<WritePermit>, EngineError> {
         let Some(budget) = self.store.write_budget() else { return Ok(None) };
         budget.acquire_within(bytes, patience).await.map(Some).map_err(|_| EngineError::Timeout)
+    }
+
+    async fn shared_slot(&self, patience: Duration) -> Result<Option<SemaphorePermit<'_>>, EngineError> {
+        Ok(timeout(patience, self.shared_slots.acquire()).await.map_err(|_| EngineError::Timeout)?.ok())
     }
 
     /// Like [`bare_permit`](Self::bare_permit), for the objects of a transaction.
@@ -65,24 +77,41 @@ impl Inner {
         demand: Demand,
     ) -> impl Future<Output = Result<ObjectPermit<'_>, EngineError>> {
         self.removers.note_client_writes(1);
-        self.uncounted_permit(name, brought_bytes, demand)
+        self.take_permit(name, brought_bytes, demand, true)
     }
 
-    /// The permit for a write that no client has asked for.
+    /// The permit for a write that no client has asked for. Background tasks limit their own concurrency.
     pub(in crate::engine) async fn uncounted_permit(
+        &self,
+        name: &ObjectName,
+        demand: Demand,
+    ) -> Result<ObjectPermit<'_>, EngineError> {
+        self.take_permit(name, 0, demand, false).await
+    }
+
+    async fn take_permit(
         &self,
         name: &ObjectName,
         brought_bytes: usize,
         demand: Demand,
+        is_for_client: bool,
     ) -> Result<ObjectPermit<'_>, EngineError> {
         let patience = demand.timeout;
-        let write = self.write_memory(memory_bytes(brought_bytes, 1), patience).await?;
-        if self.store.mode().datacenters().is_none() {
-            return Ok(ObjectPermit { _lock: self.locks.lock(name, patience).await?, _write: write, _claim: None });
+        let _write = self.write_memory(memory_bytes(brought_bytes, 1), patience).await?;
+        if !self.is_shared() {
+            return Ok(ObjectPermit {
+                _lock: self.locks.lock(name, patience).await?,
+                _write,
+                _claim: None,
+                _slot: None,
+            });
         }
         Box::pin(async move {
-            let turn = if demand.is_conditional { Some(self.claim_turn(name, patience).await?) } else { None };
-            Ok(ObjectPermit { _lock: self.locks.lock(name, patience).await?, _write: write, _claim: turn })
+            let needs_turn = demand.is_conditional && self.store.mode().datacenters().is_some();
+            let _claim = if needs_turn { Some(self.claim_turn(name, patience).await?) } else { None };
+            let _lock = self.locks.lock(name, patience).await?;
+            let _slot = if is_for_client { self.shared_slot(patience).await? } else { None };
+            Ok(ObjectPermit { _lock, _write, _claim, _slot })
         })
         .await
     }
@@ -165,7 +194,7 @@ impl Inner {
         demand: Demand,
     ) -> Result<ObjectPermit<'a>, EngineError> {
         let Some(datacenters) = self.store.mode().datacenters() else { return Ok(permit) };
-        drop(permit._lock);
+        drop((permit._lock, permit._slot));
         let mut turn = match permit._claim {
             Some(turn) => turn,
             None => self.claim_turn(name, demand.timeout).await?,
@@ -174,6 +203,7 @@ impl Inner {
         turn._prepared = None;
         turn._prepared = Some(datacenters.prepare_claim(name, expiry.register(), demand).await?);
         (permit._lock, permit._claim) = (self.locks.lock(name, demand.timeout).await?, Some(turn));
+        permit._slot = self.shared_slot(demand.timeout).await?;
         Ok(permit)
     }
 }

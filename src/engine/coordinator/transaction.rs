@@ -117,9 +117,10 @@ impl<'e, 'a> Transaction<'e, 'a> {
         }
         let mut claim = self.reserve_claim(key, receipt).await?;
         let mut size = validated?;
-        if let expiring @ 1.. = self.entries.iter().filter(|entry| entry.write.expiry.is_on()).count() {
-            inner.expiry_backlog.admit(expiring, timeout).await?;
-        }
+        let _admission = match self.entries.iter().filter(|entry| entry.write.expiry.is_on()).count() {
+            0 => None,
+            expiring => inner.expiry_backlog.admit(expiring, timeout).await?,
+        };
         self.prepare(&mut size, receipt).await?;
 
         let turn = inner.large.permit(size.is_large, size.names_bytes, timeout).await?;

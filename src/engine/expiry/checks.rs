@@ -65,7 +65,10 @@ impl Inner {
         let mut outcome = Ok(());
         for together in names.chunks(at_once) {
             let checks = together.iter().filter_map(|name| {
-                let rule = rules.of(&name.bucket)?;
+                let Some(rule) = rules.of(&name.bucket) else {
+                    on_checked();
+                    return None;
+                };
                 Some(self.check(name, rule, now).inspect(|_| on_checked()).map(move |checked| (name, checked)))
             });
             for (name, checked) in join_all(checks).await {
@@ -114,7 +117,7 @@ impl Inner {
         let demand = self.majority_in(&name.bucket);
         let consulted = self.clock.now();
         self.consult_datacenters(name).await?;
-        let _permit = self.uncounted_permit(name, 0, demand).await?;
+        let _permit = self.uncounted_permit(name, demand).await?;
         // The properties may have changed meanwhile, also at another server.
         self.buckets.catch_up().await;
         let is_current = self.buckets.props(&name.bucket).is_some_and(|props| self.policy(&props) == *policy);

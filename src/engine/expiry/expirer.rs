@@ -1,19 +1,18 @@
 //! Checks the objects whose entries in the expiry queue are due, and removes those that have expired. This frees their
 //! space, and tells change feeds. Until a bucket gets an expiry, the task does nothing.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::join;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::ages::AGES_TOGETHER;
 use super::checks::{MARGIN, PAUSE, report};
 use super::rebuild;
 use crate::engine::Inner;
-use crate::store::expiry_queue::PAGE_ENTRIES;
+use crate::store::expiry_queue::{PAGE_ENTRIES, Remaining};
 use crate::support::receipt::StoreError;
 use crate::support::telemetry::task::{self, AbortOnDropHandle};
 
@@ -51,9 +50,10 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
             known = (rules.latest, rules.all().any(|it| it.policy.expiry.is_on() && it.policy.margin < MARGIN));
         }
         if rules.latest > 0 {
-            inner.expiry_backlog.note_start();
-            report(process_due(&inner, known.1).await);
-            exchange_pace(&inner, false);
+            let backlog = &inner.expiry_backlog;
+            backlog.note_start();
+            // Fewer writes would not help a removal that fails.
+            report(process_due(&inner, known.1).await.inspect_err(|_| _ = backlog.note_step(backlog.delay(), false)));
         }
         // Entries become due at whole seconds.
         let into_second = Duration::from_millis(inner.clock.wall().subsec_millis().into());
@@ -68,38 +68,32 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
 
 async fn process_due(inner: &Inner, is_awaited: bool) -> Result<(), StoreError> {
     let Some(mut pacer) = inner.removers.begin_despite_fence().await else { return Ok(()) };
-    let checked = AtomicUsize::new(0);
-    let on_checked = || {
-        checked.fetch_add(1, Ordering::Relaxed);
-        inner.expiry_backlog.note_checks(1);
-    };
+    let on_checked = || inner.expiry_backlog.note_check();
     let (mut expired, mut is_late) = (inner.expired_count(), false);
     while inner.has_reliable_clock() {
         let (entries_max, at_once) =
             if is_late && inner.is_shared() { (LATE_ENTRIES, LATE_ENTRIES) } else { (PAGE_ENTRIES, AGES_TOGETHER) };
         let check = |names| Box::pin(inner.check_all(names, at_once, &on_checked)) as _;
-        let now = inner.cautious_time();
-        let Some(delay) = inner.store.expiry_queue().process(now, entries_max, &check).await? else {
+        let began = Instant::now();
+        let remaining = inner.store.expiry_queue().process(inner.cautious_time(), entries_max, &check).await?;
+        // During a long step, more entries have become due.
+        let took = began.elapsed();
+        let Some(Remaining { delay, has_full_page }) = remaining.or((took > LATE_AFTER).then(Remaining::default))
+        else {
             inner.expiry_backlog.note_done(PAUSE);
             break;
         };
         let removed = (inner.expired_count() - expired) as usize;
         expired += removed as u64;
-        is_late = delay > if is_awaited { LATE_AFTER } else { PAUSE + LATE_AFTER };
-        // Passing a stretch of the queue without entries is progress too.
-        inner.expiry_backlog.note_checks(PAGE_ENTRIES.saturating_sub(checked.swap(0, Ordering::Relaxed)));
-        exchange_pace(inner, is_late);
-        let has_waiting_writers = inner.expiry_backlog.note_delay(delay, is_late);
-        if has_waiting_writers || (is_late && is_awaited) {
+        let is_behind = delay + took > if is_awaited { LATE_AFTER } else { PAUSE + LATE_AFTER };
+        // Fewer writes would not help the removal to pass a part of the queue that has few entries.
+        is_late = is_behind && has_full_page;
+        let has_waiting_writers = inner.expiry_backlog.note_step(delay + took, is_late);
+        if has_waiting_writers || (is_behind && is_awaited) {
             pacer = inner.removers.skip_rest();
         } else {
             inner.removers.rest_despite_fence(&mut pacer, removed, PAGE_ENTRIES.saturating_sub(removed)).await;
         }
     }
     Ok(())
-}
-
-fn exchange_pace(inner: &Inner, is_late: bool) {
-    let own = inner.expiry_backlog.take_pace().filter(|_| is_late);
-    inner.expiry_backlog.note_peer_pace(inner.store.expiry_queue().exchange_pace(own.unwrap_or_default()));
 }

@@ -14,7 +14,8 @@ use tokio::time::Instant;
 use super::change_rows::number_of;
 use super::clock::{earlier, later};
 use super::database::{Column, Mutation};
-use super::expiry_rows::{self as rows, Kind, QueueId, SHARDS};
+use super::expiry_rows::{self as rows, Kind, QueueId, SHARDS_MAX, SHARDS_MIN};
+use super::expiry_shards::Division;
 use super::lease::gap_of;
 use super::reads::Reader;
 use super::requests::{Effort, READ_TIME, Requests, Stream};
@@ -24,7 +25,7 @@ use crate::domain::dot::Time;
 use crate::domain::expiry_rules::{Policy, QueueEntry};
 use crate::domain::key::ObjectName;
 use crate::store::StoreFuture;
-use crate::store::expiry_queue::{Check, ExpiryQueue, Gap, PAGE_ENTRIES, RebuildState};
+use crate::store::expiry_queue::{Check, ExpiryQueue, Gap, PAGE_ENTRIES, RebuildState, Remaining};
 use crate::support::receipt::StoreError;
 
 /// How often a server announces itself and reads the shared state.
@@ -39,7 +40,7 @@ pub(super) struct SharedQueue {
     reader: Arc<Reader>,
     id: QueueId,
     state: Mutex<State>,
-    shards: tokio::sync::Mutex<[Shard; SHARDS]>,
+    shards: tokio::sync::Mutex<Vec<Shard>>,
     /// When the last entries for objects of other datacenters are due, by the hashes of their names.
     relayed: Cache<u128, u64>,
 }
@@ -47,12 +48,7 @@ pub(super) struct SharedQueue {
 #[derive(Default)]
 struct State {
     refreshed_at: Option<Instant>,
-    /// This server's place among the running servers, and their number.
-    rank: Option<(usize, usize)>,
-    /// The pace that this server announces, and the slowest one that the other servers have announced.
-    own_pace: Duration,
-    peer_pace: Duration,
-    positions_s: [u64; SHARDS],
+    division: Division,
     progress: Option<Column>,
     gaps: Vec<Gap>,
 }
@@ -116,7 +112,7 @@ impl SharedQueue {
     /// The write must end within one write deadline after `time`.
     fn put(&self, entry: &QueueEntry, time: Time) -> Mutation {
         let second = entry.due_s.saturating_sub(self.delay().as_secs() + 1).max(time.0 / 1_000_000);
-        rows::put_entry(self.id, &entry.name, second, time)
+        rows::put_entry(self.id, &entry.name, (second, time), |hash| self.state.lock().division.shard_for(hash))
     }
 
     pub(super) async fn add(&self, entries: &[QueueEntry]) -> Result<(), StoreError> {
@@ -157,50 +153,73 @@ impl SharedQueue {
         }
         let actor = leases.grant().ok_or(StoreError::NotGranted)?.actor;
         let now = requests.clock.wall();
-        let mut announcement = rows::announce(self.id, actor.0, now, self.state.lock().own_pace);
-        if self.state.lock().rank.is_some_and(|(rank, _)| rank == 0) {
+        let mut announcement = rows::raise(self.id, Kind::Server, actor.0, now);
+        if self.state.lock().division.is_first_server() {
             let slots = leases.slots_of_queue().await.map_err(|error| error.told(true))?;
             announcement.changes.extend(slots.iter().filter_map(|slot| gap_of(&*requests.database, slot)));
         }
         requests.write(&announcement, self.read_effort()).await?;
         let found = requests.rows(rows::read_state(self.id), self.read_effort()).await?;
-        if !found.iter().filter_map(rows::decode_state).any(|(kind, ..)| matches!(kind, Kind::Position)) {
-            // The queue is new. Its first rebuild covers the writes that have ended.
-            let start = |shard| rows::put_time(Kind::Position, shard as u64, earlier(now, self.delay()));
-            requests
-                .write(&rows::state_mutation(self.id, (0..SHARDS).map(start).collect()), self.read_effort())
-                .await?;
-            return Ok(());
-        }
-
-        let state = &mut *self.state.lock();
-        let mut servers = Vec::new();
-        state.gaps.clear();
-        state.peer_pace = Duration::ZERO;
+        let (mut servers, mut positions_s, mut gaps, mut progress) = (Vec::new(), Vec::new(), Vec::new(), None);
         for (kind, number, column) in found.iter().filter_map(rows::decode_state) {
             match kind {
                 Kind::Server if later(column.time, SILENCE_MAX) < now => {}
-                Kind::Server => {
-                    servers.push(number);
-                    if number != actor.0 {
-                        state.peer_pace = state.peer_pace.max(rows::pace_in(column));
-                    }
-                }
-                Kind::Position => state.positions_s[number as usize % SHARDS] = column.time.0 / 1_000_000,
-                Kind::Progress if state.progress.as_ref().is_some_and(|own| own.time > column.time) => {}
-                Kind::Progress => state.progress = Some(column.clone()),
-                Kind::Gap => state.gaps.push(Gap { known: number, until_us: column.time.0 }),
+                Kind::Server => servers.push(number),
+                // A read of several pages may miss the first rows that another server is just adding.
+                Kind::Position | Kind::FurtherPosition if number != positions_s.len() as u64 => {}
+                Kind::Position | Kind::FurtherPosition => positions_s.push(column.time.0 / 1_000_000),
+                Kind::Progress => progress = Some(column),
+                Kind::Gap => gaps.push(Gap { known: number, until_us: column.time.0 }),
             }
         }
-        state.rank = servers.iter().position(|server| *server == actor.0).map(|rank| (rank, servers.len()));
+        let (start, missing) =
+            (earlier(now, self.delay()), positions_s.len()..servers.len().clamp(SHARDS_MIN, SHARDS_MAX));
+        if !missing.is_empty() {
+            // If the whole queue is new, its first rebuild covers the writes that have ended.
+            let positions = missing.map(|shard| rows::put_position(shard, start)).collect();
+            return requests.write(&rows::state_mutation(self.id, positions), self.read_effort()).await;
+        }
+
+        let state = &mut *self.state.lock();
+        let rank = servers.iter().position(|server| *server == actor.0).map(|rank| (rank, servers.len()));
+        state.division = Division::new(rank, positions_s, start.0 / 1_000_000);
+        state.gaps = gaps;
+        if let Some(found) = progress.filter(|found| state.progress.as_ref().is_none_or(|own| own.time <= found.time)) {
+            state.progress = Some(found.clone());
+        }
         state.refreshed_at = Some(Instant::now());
         Ok(())
     }
 
-    /// The stored position of a shard, if the shard belongs to this server.
-    fn own_position(&self, number: usize) -> Option<u64> {
-        let State { rank, positions_s, .. } = *self.state.lock();
-        rank.filter(|(rank, count)| number % count == *rank).map(|_| positions_s[number])
+    /// Takes a step in each shard that `is_chosen`.
+    async fn pass(
+        &self,
+        is_chosen: fn(&Division, usize) -> bool,
+        now: Duration,
+        entries_max: usize,
+        check: &Check<'_>,
+    ) -> Result<Option<Remaining>, StoreError> {
+        let mut remaining = None::<Remaining>;
+        let mut shards = self.shards.lock().await;
+        self.refresh().await?;
+        shards.resize_with(self.state.lock().division.positions_s.len(), Shard::default);
+        for (number, shard) in shards.iter_mut().enumerate() {
+            self.refresh().await?;
+            let position_s = |it: &Division| it.positions_s.get(number).copied().filter(|_| is_chosen(it, number));
+            let Some(position_s) = position_s(&self.state.lock().division) else { continue };
+            if position_s > shard.position_s {
+                *shard = Shard { position_s, reading: None };
+            }
+            let now = now.min(Duration::from_micros(self.requests().clock.wall().0));
+            let horizon_s = now.saturating_sub(self.delay()).as_secs();
+            let was_reading = shard.reading.is_some();
+            if self.reader.leases.has_right_time() && self.step(number, shard, horizon_s, entries_max, check).await? {
+                let remaining = remaining.get_or_insert_default();
+                remaining.delay = remaining.delay.max(Duration::from_secs(horizon_s - shard.position_s));
+                remaining.has_full_page |= was_reading || shard.reading.is_some();
+            }
+        }
+        Ok(remaining)
     }
 
     /// Checks some of a shard's entries before `horizon_s`. Returns whether more may follow.
@@ -234,13 +253,12 @@ impl SharedQueue {
             self.add(&check(names).await).await?;
         }
         let position_s = if stream.is_ended { end_s } else { last_s.unwrap_or(shard.position_s) };
-        let has_ended_minute = position_s / 60 > minute;
-        if has_ended_minute {
+        if position_s / 60 > minute {
             self.requests().write(&rows::delete_minute(self.id, number, minute), self.read_effort()).await?;
         }
-        if has_ended_minute || last_s.is_some() {
-            let position = rows::raise(self.id, Kind::Position, number as u64, Time(position_s * 1_000_000));
-            self.requests().write(&position, self.read_effort()).await?;
+        if position_s > shard.position_s {
+            let position = rows::put_position(number, Time(position_s * 1_000_000));
+            self.requests().write(&rows::state_mutation(self.id, vec![position]), self.read_effort()).await?;
         }
         *shard = Shard { position_s, reading: (!stream.is_ended).then_some((stream, end_s)) };
         Ok(position_s < horizon_s)
@@ -253,35 +271,14 @@ impl ExpiryQueue for SharedQueue {
         now: Duration,
         entries_max: usize,
         check: &'a Check<'a>,
-    ) -> StoreFuture<'a, Option<Duration>> {
+    ) -> StoreFuture<'a, Option<Remaining>> {
         Box::pin(async move {
-            let mut delay = None;
-            for (number, shard) in self.shards.lock().await.iter_mut().enumerate() {
-                self.refresh().await?;
-                let Some(position_s) = self.own_position(number) else { continue };
-                if position_s > shard.position_s {
-                    *shard = Shard { position_s, reading: None };
-                }
-                let now = now.min(Duration::from_micros(self.requests().clock.wall().0));
-                let horizon_s = now.saturating_sub(self.delay()).as_secs();
-                if self.reader.leases.has_right_time()
-                    && self.step(number, shard, horizon_s, entries_max, check).await?
-                {
-                    delay = delay.max(Some(Duration::from_secs(horizon_s - shard.position_s)));
-                }
+            if let Some(own) = self.pass(Division::is_own, now, entries_max, check).await? {
+                return Ok(Some(own));
             }
-            Ok(delay)
+            // The delay of another server's shards must not slow down this server's writes.
+            Ok(self.pass(Division::needs_help, now, entries_max, check).await?.map(|_| Remaining::default()))
         })
-    }
-
-    fn exchange_pace(&self, time_per_check: Duration) -> Duration {
-        let shards = (0..SHARDS).filter_map(|number| self.own_position(number)).count();
-        let state = &mut *self.state.lock();
-        // Every server adds entries, which spread evenly over all shards.
-        let servers = state.rank.map_or(0, |(_, count)| count);
-        state.own_pace = time_per_check * (servers * shards) as u32 / SHARDS as u32;
-        let is_known = state.refreshed_at.is_some_and(|at| at.elapsed() < SILENCE_MAX);
-        if is_known { state.peer_pace } else { Duration::ZERO }
     }
 
     fn save_rebuild(&self, entries: Vec<QueueEntry>, progress: Bytes) -> StoreFuture<'_, ()> {
@@ -298,9 +295,9 @@ impl ExpiryQueue for SharedQueue {
     fn rebuild_state(&self) -> StoreFuture<'_, Option<RebuildState>> {
         Box::pin(async {
             self.refresh().await?;
-            let State { rank, progress, gaps, .. } = &*self.state.lock();
+            let State { division, progress, gaps, .. } = &*self.state.lock();
             let state = || RebuildState { progress: progress.clone().map(|it| it.value), gaps: gaps.clone() };
-            Ok(rank.is_some_and(|(rank, _)| rank == 0).then(state))
+            Ok(division.is_first_server().then(state))
         })
     }
 
@@ -312,7 +309,7 @@ impl ExpiryQueue for SharedQueue {
                 match kind {
                     Kind::Progress => state.progress = Some(column.value.clone()),
                     Kind::Gap => state.gaps.push(Gap { known, until_us: column.time.0 }),
-                    Kind::Server | Kind::Position => {}
+                    Kind::Server | Kind::Position | Kind::FurtherPosition => {}
                 }
             }
             Ok(state)

@@ -1,7 +1,6 @@
 //! The rows of the [expiry queue](super::expiry_queue), and of the state that its readers share.
 
 use std::ops::Range;
-use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use sha2::{Digest, Sha256};
@@ -16,7 +15,9 @@ use crate::domain::dot::Time;
 use crate::domain::feed::{encode_bucket, take_bucket};
 use crate::domain::key::ObjectName;
 
-pub(super) const SHARDS: usize = 8;
+/// A queue has this many shards, or one for each server if that is more.
+pub(super) const SHARDS_MIN: usize = 8;
+pub(super) const SHARDS_MAX: usize = 256;
 const STATE_PAGE_ROWS: usize = 1_000;
 
 /// Datacenters that accept writes independently have separate queues.
@@ -40,15 +41,17 @@ impl QueueId {
 /// The kinds of shared state. Each row has a number, and a time that only increases. That time is the row's timestamp.
 #[derive(Clone, Copy)]
 pub(super) enum Kind {
-    /// When the server with an actor last announced itself. The row's value is that server's [pace](announce).
+    /// When the server with an actor last announced itself.
     Server = 0,
-    /// Before which time all entries of a shard have been checked.
+    /// Before which time all entries of one of the first [`SHARDS_MIN`] shards have been checked.
     Position = 1,
     /// The value has the progress of the rebuild.
     Progress = 2,
     /// A [gap](crate::store::expiry_queue::Gap), by the serial number that its writer knew.
     Gap = 3,
     // Release 0.6.0 also wrote rows of kind 4, which are ignored.
+    /// The position of a further shard. Release 0.6.0 would mistake it for that of one of its shards.
+    FurtherPosition = 5,
 }
 
 fn put(number: u64, place: &[u8], Column { value, time }: Column) -> Change {
@@ -68,15 +71,8 @@ pub(super) fn raise(id: QueueId, kind: Kind, number: u64, time: Time) -> Mutatio
     state_mutation(id, vec![put_time(kind, number, time)])
 }
 
-/// `pace` is the time in which each server may add one entry without outrunning this server.
-pub(super) fn announce(id: QueueId, actor: u64, time: Time, pace: Duration) -> Mutation {
-    let value = Bytes::copy_from_slice(&(pace.as_nanos() as u64).to_be_bytes());
-    state_mutation(id, vec![put(Kind::Server as u64, &actor.to_be_bytes(), Column { value, time })])
-}
-
-/// Release 0.6.0 announces no pace.
-pub(super) fn pace_in(announcement: &Column) -> Duration {
-    Duration::from_nanos((&announcement.value[..]).try_get_u64().unwrap_or(0))
+pub(super) fn put_position(shard: usize, time: Time) -> Change {
+    put_time(if shard < SHARDS_MIN { Kind::Position } else { Kind::FurtherPosition }, shard as u64, time)
 }
 
 pub(super) fn put_progress(id: QueueId, progress: Column) -> Mutation {
@@ -90,7 +86,7 @@ pub(super) fn read_state(id: QueueId) -> Stream {
 /// Returns `None` for a row of another kind.
 pub(super) fn decode_state(row: &Row) -> Option<(Kind, u64, &Column)> {
     let [_, Part::Number(kind), Part::Blob(number)] = &row.key[..] else { return None };
-    let kinds = [Kind::Server, Kind::Position, Kind::Progress, Kind::Gap];
+    let kinds = [Kind::Server, Kind::Position, Kind::Progress, Kind::Gap, Kind::FurtherPosition];
     let kind = kinds.into_iter().find(|known| *known as i64 == *kind)?;
     Some((kind, (&number[..]).try_get_u64().ok()?, row.columns[0].as_ref()?))
 }
@@ -104,10 +100,16 @@ pub(super) fn hash_of(name: &ObjectName) -> u128 {
     (&Sha256::digest(encode(name))[..]).get_u128()
 }
 
-pub(super) fn put_entry(id: QueueId, name: &ObjectName, second: u64, time: Time) -> Mutation {
+/// `shard_of` chooses the shard by a hash of the name.
+pub(super) fn put_entry(
+    id: QueueId,
+    name: &ObjectName,
+    (second, time): (u64, Time),
+    shard_of: impl FnOnce(usize) -> usize,
+) -> Mutation {
     let hash = hash_of(name);
     let changes = vec![put(second, &hash.to_be_bytes(), Column { value: encode(name), time })];
-    Mutation { partition: id.entries(hash as usize % SHARDS, second / 60), changes }
+    Mutation { partition: id.entries(shard_of(hash as usize), second / 60), changes }
 }
 
 /// The seconds must be in one minute.

@@ -51,6 +51,7 @@ mod driver;
 mod entries;
 mod expiry_queue;
 mod expiry_rows;
+mod expiry_shards;
 mod field_entries;
 mod guards;
 mod idempotency;

@@ -76,8 +76,10 @@ pub(super) struct Requests {
     pub(super) database: Arc<dyn Database>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) counters: Arc<Counters>,
-    /// These limit the number of requests at the same time, and of those of listings among them.
+    /// Limits the number of requests at the same time.
     under_way: Semaphore,
+    /// Further reads wait here instead of in `under_way`, where they would hold up writes, which have short deadlines.
+    of_reads: Semaphore,
     of_listings: Semaphore,
     /// A request is not repeated in this time before its deadline.
     last_moment: Duration,
@@ -96,6 +98,7 @@ impl Requests {
             clock,
             counters: Arc::default(),
             under_way: Semaphore::new(under_way_max),
+            of_reads: Semaphore::new(under_way_max),
             of_listings: Semaphore::new(under_way_max.div_ceil(LISTINGS_SHARE)),
             last_moment,
             hints: ReadHints::new(),
@@ -122,10 +125,14 @@ impl Requests {
     }
 
     /// Waits until another request may be under way.
-    async fn room(&self, effort: Effort) -> Result<[Option<SemaphorePermit<'_>>; 2], StoreError> {
+    async fn room(&self, effort: Effort, is_read: bool) -> Result<[Option<SemaphorePermit<'_>>; 2], StoreError> {
         let room = async {
-            let of_listing = if effort.is_listing { self.of_listings.acquire().await.ok() } else { None };
-            [of_listing, self.under_way.acquire().await.ok()]
+            let of_kind = match effort.is_listing {
+                true => self.of_listings.acquire().await.ok(),
+                false if is_read => self.of_reads.acquire().await.ok(),
+                false => None,
+            };
+            [of_kind, self.under_way.acquire().await.ok()]
         };
         timeout(self.time_left(effort), room).await.map_err(|_| StoreError::Unanswered { wanted: 1, had: 0 })
     }
@@ -143,7 +150,7 @@ impl Requests {
     pub(super) async fn write(&self, mutation: &Mutation, effort: Effort) -> Result<(), StoreError> {
         let (mut attempts, mut earlier) = (0, None);
         loop {
-            let _room = self.room(effort).await?;
+            let _room = self.room(effort, false).await?;
             // A listing has no deadline, but must not wait forever for a silent node.
             let time = self.time_left(effort).min(if effort.is_listing { PAGE_TIMEOUT } else { Duration::MAX });
             let Err(error) = self.database.write(mutation, effort.consistency, time).await else {
@@ -269,7 +276,7 @@ impl Stream {
     async fn page(&mut self, requests: &Requests, effort: Effort) -> Result<Page, StoreError> {
         let (mut failed, mut timed_out) = (0, 0);
         loop {
-            let _room = requests.room(effort).await?;
+            let _room = requests.room(effort, true).await?;
             let query = Query { page_rows_max: self.size.rows, ..self.query.clone() };
             let time = requests.time_left(effort).min(PAGE_TIMEOUT);
             let reading = match effort.read_from.zip(requests.database.topology()) {

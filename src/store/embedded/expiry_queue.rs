@@ -18,7 +18,7 @@ use super::{row_key, row_value};
 use crate::domain::expiry_rules::QueueEntry;
 use crate::domain::key::ObjectName;
 use crate::store::StoreFuture;
-use crate::store::expiry_queue::{Check, ExpiryQueue, RebuildState};
+use crate::store::expiry_queue::{Check, ExpiryQueue, RebuildState, Remaining};
 use crate::support::budget::SMALL_BYTES_MAX;
 use crate::support::receipt::{Receipt, StoreError};
 use crate::support::sorting::CollectTree;
@@ -90,7 +90,7 @@ impl ExpiryQueue for EmbeddedStore {
         now: Duration,
         entries_max: usize,
         check: &'a Check<'a>,
-    ) -> StoreFuture<'a, Option<Duration>> {
+    ) -> StoreFuture<'a, Option<Remaining>> {
         Box::pin(async move {
             let tree = self.commits.tree.clone();
             let reading =
@@ -102,7 +102,7 @@ impl ExpiryQueue for EmbeddedStore {
                 let later = check(std::mem::take(&mut page.names)).await;
                 write(&self.commits, puts(later.iter().map(row_of)), page).await?;
             }
-            Ok(delay)
+            Ok(delay.map(|delay| Remaining { delay, has_full_page: true }))
         })
     }
 

@@ -82,7 +82,7 @@ async fn a_context_covers_a_write_that_has_lost_a_row_whether_its_server_publish
         (false, Duration::from_millis(100)..Duration::from_millis(200)),
     ] {
         let [one, other] = Front::two().await;
-        one.link.fail(move |call| (!publishes && matches!(call, Call::Publish)).then_some(NO_NODE));
+        one.link.fail(move |call| (!publishes && matches!(call, Call::Publish(_))).then_some(NO_NODE));
         send(&one, update("sets", "k", set(&["x", "y"], &[]))).await;
         send(&other, update("sets", "k", set(&[], &["x"]))).await;
         let began = Instant::now();

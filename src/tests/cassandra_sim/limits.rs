@@ -6,11 +6,17 @@ use crate::api::pbc::message::generated::DtFetchReq;
 use crate::api::pbc::message::{Reply, Request};
 use bytes::Bytes;
 use futures_util::future::join_all;
+use tokio::time::sleep;
 
 use super::cluster::{MUTATION_BYTES_MAX, Network};
 use super::front::Front;
+use crate::domain::cell::Path;
+use crate::domain::key::{BucketName, ObjectName};
+use crate::engine::MemberRange;
+use crate::support::receipt::Receipt;
 use crate::tests::large::{bucket_query, buckets, change, keys, members, names_in};
 use crate::tests::requests::{delete, fetch, fetch_req, get, put, update, update_with};
+use crate::tests::text;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -73,6 +79,26 @@ async fn a_read_has_the_timeout_of_its_request() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn writes_succeed_in_a_burst_that_takes_much_longer_than_their_deadline() {
+    for (readers, writers) in [(0, 8_000), (6_000, 10)] {
+        let front = &Front::start(Network::Calm).await;
+        front.link.delay_reads(SECOND * 9 / 10);
+        front.link.delay_writes(SECOND * 9 / 10);
+        let ask = async |number: usize| {
+            if number < readers {
+                front.ask(&get("default", "b", "absent")).await.unwrap();
+                front.ask(&get("default", "b", "absent")).await.unwrap();
+                return front.outcome(&get("default", "b", "absent")).await;
+            }
+            sleep(SECOND / 10).await;
+            front.outcome(&put("default", "b", &number.to_string(), "v")).await
+        };
+        let outcomes = join_all((0..readers + writers).map(ask)).await;
+        assert_eq!(outcomes.iter().find(|outcome| *outcome != "ok"), None, "beside {readers} readers");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_burst_of_queries_waits_in_the_server_and_leaves_room_for_other_requests() {
     let front = Front::start(Network::Calm).await;
     front.ask(&put("default", "b", "k", "v")).await.unwrap();
@@ -121,6 +147,31 @@ async fn large_members_without_spacers_are_read_with_a_replica_that_has_missed_t
     assert!(fetched(&front).await.0 == members);
     let traffic = front.link.take_traffic();
     assert!(traffic.page_bytes_max < MUTATION_BYTES_MAX / 2, "{traffic:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_members_of_a_set_are_read_while_another_server_keeps_replacing_them() {
+    const STEP: usize = 300;
+    const SIZE: usize = 10 * STEP;
+    let [reader, writer] = &Front::two().await;
+    add(writer, &members(0..SIZE, 8), SIZE).await;
+    reader.link.delay_reads(SECOND / 10);
+    let writing = async {
+        for first in (0..).step_by(STEP) {
+            let window = change(members(first + SIZE..first + SIZE + STEP, 8), members(first..first + STEP, 8));
+            writer.ask(&update("sets", "k", window)).await.unwrap();
+            sleep(SECOND / 10).await;
+        }
+    };
+    let name = ObjectName { bucket: BucketName::new(Some("sets".into()), "b".into()), key: "k".into() };
+    let (root, range) = (Path::root(), MemberRange { from: None, count_max: 5, size_bytes_max: usize::MAX });
+    let receipt = &mut Receipt::default();
+    let found = tokio::select! {
+        () = writing => unreachable!(),
+        found = reader.engine.members(&name, &root, range, receipt) => found.unwrap().members,
+    };
+    let first: usize = text(&found[0]).parse().unwrap();
+    assert_eq!((first % STEP, found), (0, members(first..first + 5, 8)));
 }
 
 #[tokio::test(start_paused = true)]

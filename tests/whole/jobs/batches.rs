@@ -42,6 +42,13 @@ pub fn read(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     Ok(())
 }
 
+/// Posts a batch, and fails if any of its writes does.
+pub fn send(place: &Place, path: &str, headers: &str, body: &Json) -> Outcome<Json> {
+    let answer = Http::open(place)?.call("POST", path, headers, body.to_string().as_bytes())?.json()?;
+    let failed = answer["results"].as_array().into_iter().flatten().find(|result| result["status"] != 204);
+    failed.map(|result| Failure::new(result.to_string())).map_or(Ok(answer), Err)
+}
+
 pub fn retry(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
     while !round.is_over() && send_twice(round, random).is_none() {}
     Ok(())
@@ -56,11 +63,7 @@ fn send_twice(round: &Round, random: &mut Rng) -> Option<()> {
     let writes: Vec<_> = keys.iter().map(|key| json!({ "key": key, "update": { "n_counter": 1 } })).collect();
     let until_done = |route: &str, headers: &str, body: Json| {
         let path = format!("/v1/types/maps/buckets/{OWN}retried/{route}");
-        let ask = |place: &Place| {
-            let answer = Http::open(place)?.call("POST", &path, headers, body.to_string().as_bytes())?.json()?;
-            let failed = answer["results"].as_array().into_iter().flatten().find(|result| result["status"] != 204);
-            failed.map(|result| Failure::new(result.to_string())).map_or(Ok(answer), Err)
-        };
+        let ask = |place: &Place| send(place, &path, headers, &body);
         let has_time = || !round.is_over() && UNIX_EPOCH.elapsed().unwrap().as_secs() + 120 < deadline_s;
         std::iter::from_fn(|| has_time().then(|| round.attempt(ask))).flatten().next()
     };

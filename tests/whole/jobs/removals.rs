@@ -6,9 +6,9 @@ use fastrand::Rng;
 use serde_json::{Value as Json, json};
 
 use super::sales::write;
-use super::{at_once, deadlines, insist};
-use crate::clients::http::{Http, JSON};
-use crate::clients::{Failure, Outcome, json};
+use super::{at_once, batches, deadlines, insist};
+use crate::clients::http::JSON;
+use crate::clients::{Outcome, json};
 use crate::program::Place;
 use crate::round::{OWN, Round, TICK};
 use crate::settings::SETTINGS;
@@ -97,24 +97,22 @@ pub fn remove(round: &Round, _: &Place, _: &mut Rng) -> Outcome {
 
 /// Batches write maps that expire at once, faster than the server removes them, so the server slows the batches down.
 pub fn outrun(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
-    const WRITERS: usize = 32;
     const BATCHES: usize = 6;
     const BATCH_MAPS: usize = 100;
+    // More writers would overload a Cassandra node, so that the conditional writes of other activities time out.
+    let writers = if SETTINGS.is_shared { 4 } else { 32 };
     let bucket = [deadlines::TYPE.to_owned(), format!("{OWN}backlog-{}", random.u32(..))];
     let path = format!("/v1/types/{}/buckets/{}/write", bucket[0], bucket[1]);
     let send = |place: &Place, prefix: &str| {
         let update = |at| deadline_in(if at == 0 { LATE } else { Duration::ZERO });
         let writes = (0..BATCH_MAPS).map(|at| json!({ "key": format!("{prefix}-{at}"), "update": update(at) }));
-        let body = json!({ "writes": Vec::from_iter(writes) }).to_string();
-        let answer = Http::open(place)?.call("POST", &path, JSON, body.as_bytes())?.json()?;
-        let failed = answer["results"].as_array().unwrap().iter().find(|result| result["status"] != 204);
-        failed.map_or(Ok(()), |result| Err(Failure::new(result.to_string())))
+        batches::send(place, &path, JSON, &json!({ "writes": Vec::from_iter(writes) })).map(drop)
     };
-    at_once(round, 0..WRITERS, |writer| {
+    at_once(round, 0..writers, |writer| {
         (0..BATCHES).for_each(|batch| insist(round, |place| send(place, &format!("{writer}-{batch}"))));
         Ok(())
     })?;
     let live = wait_for_removals(round, || insist(round, |place| stored_keys(place, &bucket)));
-    assert_eq!(live, WRITERS * BATCHES, "the number of live maps differs");
+    assert_eq!(live, writers * BATCHES, "the number of live maps differs");
     Ok(())
 }

@@ -29,7 +29,7 @@ pub enum Call<'a> {
     Records,
     RecordsVersion,
     /// A write of a row that belongs to no object, such as the server's progress.
-    Publish,
+    Publish(&'a Mutation),
 }
 
 type Fault = Box<dyn FnMut(Call<'_>) -> Option<DatabaseError> + Send>;
@@ -229,7 +229,7 @@ impl Database for ServerLink {
         let traffic = &mut self.traffic.lock().unwrap();
         let call = if is_progress(&mutation.partition) {
             traffic.publications += 1;
-            Call::Publish
+            Call::Publish(mutation)
         } else {
             traffic.requests += 1;
             traffic.changes += mutation.changes.len();

@@ -5,9 +5,10 @@ use futures_util::future::join_all;
 use super::queue::{MINUTE, REMOVAL_TIME, Servers, YEAR, maps};
 use super::*;
 use crate::engine::{Action, TransactionWrites, UpdateGuarantees, WriteRequest};
-use crate::store::cassandra::database::DatabaseError;
+use crate::store::cassandra::database::{Change, DatabaseError, Part};
 use crate::support::telemetry::measure;
-use crate::support::telemetry::metrics::OBJECTS_EXPIRED;
+use crate::support::telemetry::metrics::{EXPIRY_DELAY, Metric, OBJECTS_EXPIRED};
+use crate::tests::cassandra_sim::cluster::Call;
 
 const BACKLOG: u64 = 7000;
 /// After this number of removals, the server has noticed that it is late.
@@ -16,18 +17,26 @@ const WRITERS: u64 = 512;
 /// The writes that may run ahead of the removal.
 const BURST: u64 = 4096;
 
+fn measured(engine: &Engine, metric: &Metric) -> u64 {
+    let found = engine.measures().into_iter().find(|it| it.metric.name == metric.name);
+    let measure::Value::Number(count) = found.unwrap().value else { panic!("the metric is not a number") };
+    count
+}
+
+fn removed_by(engine: &Engine) -> u64 {
+    measured(engine, &OBJECTS_EXPIRED)
+}
+
 impl World {
     fn removed(&self) -> u64 {
-        let found = self.engines[0].measures().into_iter().find(|it| it.metric.name == OBJECTS_EXPIRED.name);
-        let measure::Value::Number(count) = found.unwrap().value else { panic!("the metric is not a number") };
-        count
+        removed_by(&self.engines[0])
     }
 
     /// Advances the virtual time, which does not advance by itself while the embedded store works.
     async fn await_removals(&self, count: u64, step: Duration) {
-        let end = Instant::now() + 60 * MINUTE;
+        let began = std::time::Instant::now();
         while self.removed() < count {
-            assert!(Instant::now() < end, "the removal is stuck after {} objects", self.removed());
+            assert!(began.elapsed() < 10 * MINUTE, "the removal is stuck after {} objects", self.removed());
             tokio::time::advance(step).await;
         }
     }
@@ -68,35 +77,75 @@ async fn writes_cannot_outrun_the_removal_from_a_slow_cluster() {
     world.assert_paced(async |name| world.set_deadline(0, &name, world.time_in(YEAR)).await).await;
 }
 
-/// With ten servers, some have no part of the queue.
 #[tokio::test(start_paused = true)]
-async fn a_server_slows_down_its_writes_while_other_servers_are_late() {
-    const UNLIMITED: usize = 3000;
-    for count in [2, 10] {
-        let Servers { world, links, .. } = &Servers::start(count).await;
-        world.enable_deadlines().await;
-        links.iter().for_each(|link| link.fail(|_| Some(DatabaseError::Overloaded)));
-        sleep(120 * MINUTE).await;
-        links.iter().for_each(|link| link.fail(|_| None));
-        for link in &links[..count - 1] {
-            link.delay_reads(Duration::from_millis(50));
-            link.delay_writes(Duration::from_millis(50));
-        }
-        let writes_in_five_seconds = async |prefix| {
-            let (end, mut writes) = (Instant::now() + 5 * SECOND, 0);
-            for name in maps(prefix, UNLIMITED).iter().take_while(|_| Instant::now() < end) {
-                world.set_deadline(1, name, world.time_in(YEAR)).await;
-                writes += 1;
-            }
-            writes
-        };
-        sleep(30 * SECOND).await;
-        // A late server takes about a second for each empty minute of its shards, which counts as 128 checks.
-        let writes = writes_in_five_seconds("late").await;
-        assert!((200..800).contains(&writes), "{writes} writes with {count} servers");
-        sleep(10 * MINUTE).await;
-        assert_eq!(writes_in_five_seconds("caught-up").await, UNLIMITED);
+async fn every_server_of_a_large_cluster_removes_objects() {
+    let Servers { world, engines, .. } = &Servers::start(11).await;
+    world.enable_deadlines().await;
+    let names = maps("k", 200);
+    world.create(0, &names, MINUTE).await;
+    world.pass(MINUTE + REMOVAL_TIME).await;
+    assert_eq!(world.count_stored(&names).await, 0);
+    let removed = Vec::from_iter(engines.iter().map(removed_by));
+    assert!(!removed.contains(&0), "{removed:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_helps_a_slow_one_and_does_not_wait_for_it() {
+    let Servers { world, links, engines, .. } = &Servers::start(2).await;
+    world.enable_deadlines().await;
+    let names = maps("k", 2000);
+    world.create(0, &names, MINUTE).await;
+    links[1].delay_reads(SECOND / 2);
+    links[1].delay_writes(SECOND / 2);
+    world.pass(REMOVAL_TIME + MINUTE / 3).await;
+    let later = maps("later", BURST as usize + 1000);
+    tokio::time::timeout(SECOND, world.create(0, &later, SECOND)).await.unwrap();
+    world.pass(REMOVAL_TIME).await;
+    assert_eq!(world.count_stored(&[names, later].concat()).await, 0);
+    let removed = Vec::from_iter(engines.iter().map(removed_by));
+    assert!(removed[0] > 4 * removed[1], "{removed:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_do_not_wait_while_the_removal_passes_a_queue_with_few_entries() {
+    let Servers { world, links, .. } = &Servers::start(1).await;
+    world.enable_deadlines().await;
+    for (number, name) in (1..).zip(maps("sparse", 240)) {
+        world.create(0, &[name], number * MINUTE / 2).await;
     }
+    links[0].fail(|_| Some(DatabaseError::Overloaded));
+    sleep(120 * MINUTE).await;
+    links[0].fail(|_| None);
+    links[0].delay_reads(SECOND / 20);
+    sleep(20 * SECOND).await;
+    let names = maps("k", 2 * BURST as usize);
+    let writing = names.chunks(16).map(|names| world.create(0, names, YEAR));
+    tokio::time::timeout(10 * SECOND, join_all(writing)).await.unwrap();
+    assert!(measured(&world.engines[0], &EXPIRY_DELAY) > 60);
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_do_not_wait_for_a_removal_that_keeps_failing() {
+    let Servers { world, links, .. } = &Servers::start(1).await;
+    world.enable_deadlines().await;
+    for (number, name) in (0..).zip(maps("expiring", 1000)) {
+        world.create(0, &[name], MINUTE + number * SECOND / 20).await;
+    }
+    world.await_removals(1, SECOND / 100).await;
+    let (failures, mut failed) = tokio::sync::watch::channel(0);
+    // The removal checks objects, but can neither store its position nor delete its entries.
+    let is_progress = |change: &Change| match change {
+        Change::Put { row, .. } => row.starts_with(&[10, 1].map(Part::Number)),
+        _ => true,
+    };
+    links[0].fail(move |call| {
+        let fails = matches!(call, Call::Publish(mutation) if mutation.changes.iter().any(is_progress));
+        fails.then(|| failures.send_modify(|count| *count += 1)).map(|()| DatabaseError::Overloaded)
+    });
+    sleep(MINUTE).await;
+    failed.mark_unchanged();
+    tokio::time::timeout(MINUTE, failed.changed()).await.unwrap().unwrap();
+    tokio::time::timeout(SECOND, world.create(0, &maps("k", BURST as usize + 1000), YEAR)).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

@@ -25,7 +25,7 @@ pub(super) struct Servers {
     pub(super) world: World,
     cluster: Arc<Cluster>,
     pub(super) links: Vec<Arc<ServerLink>>,
-    _engines: Vec<Engine>,
+    pub(super) engines: Vec<Engine>,
 }
 
 impl Servers {
@@ -46,7 +46,7 @@ impl Servers {
         }
         let ends = [engines[0].clone(), engines[count - 1].clone()];
         let world = World { engines: ends, store: stores[0].clone(), expiry, embedded: None };
-        Self { world, cluster, links, _engines: engines }
+        Self { world, cluster, links, engines }
     }
 
     /// The requests and the rows of all servers since the last call.
@@ -63,7 +63,7 @@ impl World {
         }
     }
 
-    async fn count_stored(&self, names: &[ObjectName]) -> usize {
+    pub(super) async fn count_stored(&self, names: &[ObjectName]) -> usize {
         let mut count = 0;
         for name in names {
             count += usize::from(!self.stored(name).await.is_empty());
