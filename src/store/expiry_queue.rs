@@ -45,7 +45,7 @@ pub(crate) trait ExpiryQueue: Sync {
 pub(crate) struct Remaining {
     /// For how long the oldest one has been due.
     pub(crate) delay: Duration,
-    /// Whether their number limited the step. A step can also end at the boundary of a partition.
+    /// Whether the step found a full page of entries. Otherwise it has only reached the end of a partition.
     pub(crate) has_full_page: bool,
 }
 

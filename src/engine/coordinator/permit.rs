@@ -32,8 +32,8 @@ struct ClaimTurn<'a> {
     _lock: ObjectLock<'a>,
 }
 
-/// The number of clients' writes that a server sends to a shared store at a time. Further writes wait before their
-/// deadline begins. In the store's own queue, they would wait for each of their steps, and all of them would time out.
+/// How many writes of clients, and reservations of idempotency keys, a server sends to a shared store at a time. Further
+/// ones wait before their deadline begins. In the store's own queue, they would wait for each step, and time out.
 pub(in crate::engine) const SHARED_SLOTS: usize = 1024;
 /// The memory for a write, without the bytes of its name and value.
 const WRITE_BYTES: usize = 4096;
@@ -50,7 +50,10 @@ impl Inner {
         budget.acquire_within(bytes, patience).await.map(Some).map_err(|_| EngineError::Timeout)
     }
 
-    async fn shared_slot(&self, patience: Duration) -> Result<Option<SemaphorePermit<'_>>, EngineError> {
+    pub(in crate::engine) async fn shared_slot(
+        &self,
+        patience: Duration,
+    ) -> Result<Option<SemaphorePermit<'_>>, EngineError> {
         Ok(timeout(patience, self.shared_slots.acquire()).await.map_err(|_| EngineError::Timeout)?.ok())
     }
 

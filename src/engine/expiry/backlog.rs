@@ -1,8 +1,8 @@
 //! Slows down writes to objects that can expire while the removal of expired objects is late. Priorities alone cannot
 //! make that one task keep up with any number of writers.
 //!
-//! Each check earns credit, and writes use it up. A removal that is stuck must not stop the writes, but one that is
-//! starved by them must. Only a stuck removal is much slower than the writes, so such writes earn credit themselves.
+//! Each check adds credit, and writes use it up. If the removal is stuck rather than overloaded, finished writes add
+//! credit too, so that writes continue. An overload does not count as stuck, because it slows down the writes as well.
 
 use std::pin::pin;
 use std::sync::Arc;

@@ -52,8 +52,12 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
         if rules.latest > 0 {
             let backlog = &inner.expiry_backlog;
             backlog.note_start();
-            // Fewer writes would not help a removal that fails.
-            report(process_due(&inner, known.1).await.inspect_err(|_| _ = backlog.note_step(backlog.delay(), false)));
+            let outcome = process_due(&inner, known.1).await;
+            if outcome.is_err() {
+                // Fewer writes would not help a removal that fails.
+                backlog.note_step(backlog.delay(), false);
+            }
+            report(outcome);
         }
         // Entries become due at whole seconds.
         let into_second = Duration::from_millis(inner.clock.wall().subsec_millis().into());

@@ -32,6 +32,8 @@ use crate::support::receipt::StoreError;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(4);
 /// The other servers take over the shards of a server that has been silent for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
+/// The position of a shard without entries is stored this often, so that the shard does not look overdue.
+const IDLE_POSITION_STEP_S: u64 = 5;
 /// The datacenter that wrote an object checks it this much earlier than the others, so usually only one removes it.
 const REMOTE_DELAY_S: u64 = 15;
 const REMOTE_OBJECTS_MAX: usize = 100_000;
@@ -256,7 +258,7 @@ impl SharedQueue {
         if position_s / 60 > minute {
             self.requests().write(&rows::delete_minute(self.id, number, minute), self.read_effort()).await?;
         }
-        if position_s > shard.position_s {
+        if last_s.is_some() || position_s / IDLE_POSITION_STEP_S > shard.position_s / IDLE_POSITION_STEP_S {
             let position = rows::put_position(number, Time(position_s * 1_000_000));
             self.requests().write(&rows::state_mutation(self.id, vec![position]), self.read_effort()).await?;
         }

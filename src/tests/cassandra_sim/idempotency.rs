@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::store::cassandra::database::{Consistency, Database, DatabaseError, Part, Query, Slice, Table};
+use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use super::cluster::{Call, Cluster, Held, Message, Network, TestClock, settle};
@@ -20,6 +21,20 @@ async fn two(network: Network) -> [Front; 2] {
 
 async fn increment(front: &Front, key: &str) -> Result<(), String> {
     front.ask_with(&update("counters", "k", counter(1)), &idempotency_key(key)).await.map(drop)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_of_reservations_does_not_make_the_running_writes_time_out() {
+    let front = &Front::start(Network::Calm).await;
+    let latency = Duration::from_millis(250);
+    front.link.delay_reads(latency);
+    front.link.delay_writes(latency);
+    let write = async |number: usize| {
+        let key = number.to_string();
+        front.ask_with(&update("counters", &key, counter(1)), &idempotency_key(&key)).await
+    };
+    let outcomes = join_all((0..10_000).map(write)).await;
+    assert_eq!(outcomes.into_iter().find_map(Result::err), None);
 }
 
 /// Lets the first attempt time out, and loses some of its messages. Reads of a quorum then ask the replicas 0 and 1.
