@@ -121,7 +121,8 @@ impl Inner {
         let demand = self.demand(Level::majority(props.n_val), nonzero(Some(of_write.timeout)));
         let demand = Demand { is_conditional: of_write.is_conditional || guarantees.is_retry, ..demand };
         let _lock = self.locks.lock(&write.id, demand.timeout).await?;
-        let _slot = if self.is_shared() { Box::pin(self.shared_slot(demand.timeout)).await? } else { None };
+        let _slots =
+            if self.is_shared() { Some(Box::pin(self.shared_slots.for_reservation(demand)).await?) } else { None };
         let _entered = self.store.fence().enter()?;
         let _sync = self.sync_on_write(props, guarantees.sync_on_write, receipt);
         let deadline_s = guarantees.idempotency_key.as_ref().and_then(|key| key.deadline_s);

@@ -47,6 +47,7 @@ mod requirements;
 mod rule_scan;
 mod scan;
 mod search_feed;
+mod shared_slots;
 mod start;
 mod stranded;
 mod trimmer;
@@ -65,6 +66,7 @@ use self::large::LargeRequests;
 use self::object_locks::ObjectLocks;
 use self::reaper::Reaper;
 use self::removers::Removers;
+use self::shared_slots::SharedSlots;
 use self::watch::watched::Watched;
 use crate::domain::context::{CausalContext, ContextError, ObjectIdentity};
 use crate::domain::delta::Delta;
@@ -154,7 +156,7 @@ struct Inner {
     store: Arc<dyn Store>,
     clock: Arc<HybridClock>,
     locks: ObjectLocks,
-    shared_slots: tokio::sync::Semaphore,
+    shared_slots: SharedSlots,
     large: LargeRequests,
     buckets: Buckets,
     options: EngineOptions,

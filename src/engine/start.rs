@@ -3,16 +3,14 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use tokio::sync::Semaphore;
-
 use super::clock::HybridClock;
-use super::coordinator::permit::SHARED_SLOTS;
 use super::expiry::expirer;
 use super::known_marks::KnownMarks;
 use super::large::LargeRequests;
 use super::object_locks::ObjectLocks;
 use super::reaper::Reaper;
 use super::removers::Removers;
+use super::shared_slots::SharedSlots;
 use super::{Buckets, DeleteMode, Engine, EngineError, EngineOptions, Inner, idempotency, trimmer};
 use crate::store::Store;
 use crate::support::receipt::StoreError;
@@ -33,7 +31,7 @@ impl Engine {
             store,
             clock,
             locks: ObjectLocks::new(),
-            shared_slots: Semaphore::new(SHARED_SLOTS),
+            shared_slots: SharedSlots::new(),
             large: LargeRequests::new(),
             buckets,
             options,

@@ -4,7 +4,7 @@
 //! object's lock. [`Coordinator::commit`] stores the delta together with the idempotency key.
 
 mod change;
-pub(super) mod permit;
+mod permit;
 mod result;
 mod transaction;
 

@@ -3,15 +3,13 @@
 
 use std::time::Duration;
 
-use tokio::sync::SemaphorePermit;
-use tokio::time::timeout;
-
 use crate::domain::dot::Time;
 use crate::domain::expiry::Expiry;
 use crate::domain::key::ObjectName;
 use crate::domain::props::BucketProps;
 use crate::engine::expiry::Removal;
 use crate::engine::object_locks::ObjectLock;
+use crate::engine::shared_slots::Slot;
 use crate::engine::{EngineError, Inner};
 use crate::store::write_budget::WritePermit;
 use crate::store::{Demand, PreparedClaim};
@@ -22,7 +20,7 @@ pub(in crate::engine) struct ObjectPermit<'a> {
     _lock: ObjectLock<'a>,
     _write: Option<WritePermit>,
     _claim: Option<Box<ClaimTurn<'a>>>,
-    _slot: Option<SemaphorePermit<'a>>,
+    _slot: Option<Slot<'a>>,
 }
 
 /// The right to claim an object, which one request of a server has at a time. A conditional write takes the object's
@@ -32,9 +30,6 @@ struct ClaimTurn<'a> {
     _lock: ObjectLock<'a>,
 }
 
-/// How many writes of clients, and reservations of idempotency keys, a server sends to a shared store at a time. Further
-/// ones wait before their deadline begins. In the store's own queue, they would wait for each step, and time out.
-pub(in crate::engine) const SHARED_SLOTS: usize = 1024;
 /// The memory for a write, without the bytes of its name and value.
 const WRITE_BYTES: usize = 4096;
 
@@ -48,13 +43,6 @@ impl Inner {
     async fn write_memory(&self, bytes: usize, patience: Duration) -> Result<Option<WritePermit>, EngineError> {
         let Some(budget) = self.store.write_budget() else { return Ok(None) };
         budget.acquire_within(bytes, patience).await.map(Some).map_err(|_| EngineError::Timeout)
-    }
-
-    pub(in crate::engine) async fn shared_slot(
-        &self,
-        patience: Duration,
-    ) -> Result<Option<SemaphorePermit<'_>>, EngineError> {
-        Ok(timeout(patience, self.shared_slots.acquire()).await.map_err(|_| EngineError::Timeout)?.ok())
     }
 
     /// Like [`bare_permit`](Self::bare_permit), for the objects of a transaction.
@@ -113,7 +101,7 @@ impl Inner {
             let needs_turn = demand.is_conditional && self.store.mode().datacenters().is_some();
             let _claim = if needs_turn { Some(self.claim_turn(name, patience).await?) } else { None };
             let _lock = self.locks.lock(name, patience).await?;
-            let _slot = if is_for_client { self.shared_slot(patience).await? } else { None };
+            let _slot = if is_for_client { Some(self.shared_slots.for_write(demand).await?) } else { None };
             Ok(ObjectPermit { _lock, _write, _claim, _slot })
         })
         .await
@@ -204,9 +192,11 @@ impl Inner {
         };
         // An unused claim would block the new one.
         turn._prepared = None;
+        let slot = self.shared_slots.for_write(Demand { is_conditional: true, ..demand }).await?;
         turn._prepared = Some(datacenters.prepare_claim(name, expiry.register(), demand).await?);
+        drop(slot);
         (permit._lock, permit._claim) = (self.locks.lock(name, demand.timeout).await?, Some(turn));
-        permit._slot = self.shared_slot(demand.timeout).await?;
+        permit._slot = Some(self.shared_slots.for_write(demand).await?);
         Ok(permit)
     }
 }

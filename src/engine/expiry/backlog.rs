@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_stuck_removal_does_not_stop_fast_writes_until_its_next_check() {
+    async fn fast_writes_are_unlimited_while_the_removal_is_stuck() {
         let backlog = late_without_credit().await;
         let writes = count_writes(&backlog, Duration::from_millis(50)).await;
         assert!(writes > 15_000, "{writes}");

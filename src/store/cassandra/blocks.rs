@@ -102,7 +102,7 @@ impl Blocks {
     }
 
     fn effort(&self) -> Effort {
-        Effort { consistency: self.consistency, ..self.reader.requests.quorum_within(self.patience) }
+        Effort { consistency: self.consistency, ..self.reader.requests.read_within(self.patience) }
     }
 
     fn is_of_all_replicas(&self) -> bool {

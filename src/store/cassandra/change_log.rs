@@ -16,7 +16,7 @@ use super::database::{Mutation, Row, Slice};
 use super::expiry_queue::SharedQueue;
 use super::reads::Reader;
 use super::records::RecordKeeper;
-use super::requests::{Effort, Merged, READ_TIME, Requests, Stream};
+use super::requests::{Effort, Merged, Queue, READ_TIME, Requests, Stream};
 use super::rows::section;
 use super::sections::CHANGES;
 use crate::domain::dot::Time;
@@ -74,7 +74,7 @@ impl SharedLog {
     }
 
     fn effort(&self) -> Effort {
-        Effort { is_listing: true, ..self.requests().quorum_within(READ_TIME) }
+        Effort { queue: Queue::Listings, ..self.requests().quorum_within(READ_TIME) }
     }
 
     /// # Errors

@@ -114,7 +114,7 @@ impl CellPages for ContentPages {
                 };
                 let rows: Vec<_> =
                     self.rows.drain(..self.rows.partition_point(|row| rows::place_of(row) <= last)).collect();
-                let effort = self.reader.requests.quorum_within(self.blocks.patience);
+                let effort = self.reader.requests.read_within(self.blocks.patience);
                 let mut cells = Vec::with_capacity(rows.len());
                 for row in self.reader.decode(&rows::partition(&self.name), rows, effort).await? {
                     cells.push(rows::cell(&row)?);

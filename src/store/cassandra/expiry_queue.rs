@@ -18,7 +18,7 @@ use super::expiry_rows::{self as rows, Kind, QueueId, SHARDS_MAX, SHARDS_MIN};
 use super::expiry_shards::Division;
 use super::lease::gap_of;
 use super::reads::Reader;
-use super::requests::{Effort, READ_TIME, Requests, Stream};
+use super::requests::{Effort, Queue, READ_TIME, Requests, Stream};
 use crate::domain::cell::Cell;
 use crate::domain::delta::Delta;
 use crate::domain::dot::Time;
@@ -85,7 +85,7 @@ impl SharedQueue {
     }
 
     fn read_effort(&self) -> Effort {
-        Effort { is_listing: true, ..self.requests().quorum_within(READ_TIME) }
+        Effort { queue: Queue::Listings, ..self.requests().quorum_within(READ_TIME) }
     }
 
     /// The entry that a write needs. `before` is as in [`Policy::entry_for`].

@@ -1,7 +1,7 @@
 //! Divides the shards of the [expiry queue](super::expiry_queue) among the servers.
 //!
 //! Only its owner adds entries to an overdue shard, and the owner limits its writes while its shards are late. So no
-//! shard grows without bound, and no server has to wait for another.
+//! shard grows without bound, and a server's limit depends only on its own checks.
 
 use super::expiry_rows::SHARDS_MIN;
 

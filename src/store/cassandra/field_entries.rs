@@ -12,7 +12,7 @@ use super::check::{TOGETHER, whole_index};
 use super::database::{Bookmark, Change, Mutation, Row, Slice, Table};
 use super::entries::{self, Dated, EntryChanges};
 use super::milestones;
-use super::requests::{Effort, READ_TIME, Stream};
+use super::requests::{Effort, Queue, READ_TIME, Stream};
 use super::writer::Writer;
 use crate::domain::cell::Cell;
 use crate::domain::delta::Delta;
@@ -180,7 +180,7 @@ impl FieldIndexes for Writer {
     fn add_entries<'a>(&'a self, names: Vec<ObjectName>, indexes: &'a [FieldIndex]) -> StoreFuture<'a, ()> {
         Box::pin(async move {
             for together in names.chunks(TOGETHER) {
-                let effort = Effort { is_listing: true, ..self.effort_to_check() };
+                let effort = Effort { queue: Queue::Listings, ..self.effort_to_check() };
                 try_join_all(together.iter().map(|name| self.add_field_entries(name, indexes, effort))).await?;
             }
             Ok(())

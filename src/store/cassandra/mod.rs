@@ -123,7 +123,7 @@ use self::reads::{Found, Reader};
 use self::records::RecordKeeper;
 use self::recovery::Heartbeat;
 use self::requests::in_doubt;
-use self::requests::{Effort, READ_TIME, Requests, SCAN_TIME, repeated};
+use self::requests::{Effort, Queue, READ_TIME, Requests, SCAN_TIME, repeated};
 use self::snapshot::AllObjects;
 use self::write_order::{Flight, Flights};
 use self::writer::{WriteOptions, Writer};
@@ -363,7 +363,7 @@ impl CassandraStore {
 
     /// The number of replicas for a request, and the deadline of its reads.
     async fn effort(&self, name: &ObjectName, demand: Demand) -> Result<Effort, StoreError> {
-        let (level, effort) = (demand.level, self.reader.requests.quorum_within(time_to_read(demand)));
+        let (level, effort) = (demand.level, self.reader.requests.read_within(time_to_read(demand)));
         let consistency = if levels::exceeds_majority(level) {
             let replicas = self.database().replicas(&rows::partition(name)).await.map_err(|error| error.told(true))?;
             levels::above_majority(level, replicas.unwrap_or(level.replicas), self.reader.datacenters.is_some())
@@ -441,7 +441,7 @@ impl CassandraStore {
         let (rule, began) = (self.writer.changes.rule(&name.bucket), Instant::now());
         let indexes = rule.as_ref().map_or(&[][..], |rule| &rule.indexes);
         let demand = Demand { is_conditional: demand.is_conditional || !indexes.is_empty(), ..demand };
-        let effort = self.effort(name, demand).await?;
+        let effort = Effort { queue: Queue::None, ..self.effort(name, demand).await? };
         let prepared = if demand.is_conditional { self.claims.take_prepared(name) } else { None };
         let is_local = !demand.is_conditional || prepared.is_some();
         let flight = self.begin(name, demand).await?;

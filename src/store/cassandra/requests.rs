@@ -44,13 +44,23 @@ pub(super) struct Effort {
     /// If set, reads use these replicas instead. Writes always use `consistency`.
     pub(super) read_from: Option<Replicas>,
     pub(super) deadline: Time,
-    pub(super) is_listing: bool,
+    pub(super) queue: Queue,
+}
+
+/// Where a request waits before it competes with all other requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Queue {
+    /// For the steps of writes and background tasks, which limit their own number and often have short deadlines.
+    None,
+    /// For the reads of clients, so that a burst of them does not hold up those steps.
+    Reads,
+    Listings,
 }
 
 impl Effort {
     /// A listing has no deadline here. Its caller drops it when the request's time is over.
     pub(super) const LISTING: Self =
-        Self { consistency: Consistency::Quorum, read_from: None, deadline: Time(u64::MAX), is_listing: true };
+        Self { consistency: Consistency::Quorum, read_from: None, deadline: Time(u64::MAX), queue: Queue::Listings };
 }
 
 /// Asks again while the database does not answer, for about this time. The request must be safe to repeat.
@@ -78,7 +88,6 @@ pub(super) struct Requests {
     pub(super) counters: Arc<Counters>,
     /// Limits the number of requests at the same time.
     under_way: Semaphore,
-    /// Further reads wait here instead of in `under_way`, where they would hold up writes, which have short deadlines.
     of_reads: Semaphore,
     of_listings: Semaphore,
     /// A request is not repeated in this time before its deadline.
@@ -111,8 +120,13 @@ impl Requests {
             consistency: Consistency::Quorum,
             read_from: None,
             deadline: later(self.clock.wall(), time),
-            is_listing: false,
+            queue: Queue::None,
         }
+    }
+
+    /// Like [`quorum_within`](Self::quorum_within), for the read of a client.
+    pub(super) fn read_within(&self, time: Duration) -> Effort {
+        Effort { queue: Queue::Reads, ..self.quorum_within(time) }
     }
 
     /// Whether a page of this partition has lately had too many deletions or bytes.
@@ -125,12 +139,12 @@ impl Requests {
     }
 
     /// Waits until another request may be under way.
-    async fn room(&self, effort: Effort, is_read: bool) -> Result<[Option<SemaphorePermit<'_>>; 2], StoreError> {
+    async fn room(&self, effort: Effort) -> Result<[Option<SemaphorePermit<'_>>; 2], StoreError> {
         let room = async {
-            let of_kind = match effort.is_listing {
-                true => self.of_listings.acquire().await.ok(),
-                false if is_read => self.of_reads.acquire().await.ok(),
-                false => None,
+            let of_kind = match effort.queue {
+                Queue::None => None,
+                Queue::Reads => self.of_reads.acquire().await.ok(),
+                Queue::Listings => self.of_listings.acquire().await.ok(),
             };
             [of_kind, self.under_way.acquire().await.ok()]
         };
@@ -150,9 +164,10 @@ impl Requests {
     pub(super) async fn write(&self, mutation: &Mutation, effort: Effort) -> Result<(), StoreError> {
         let (mut attempts, mut earlier) = (0, None);
         loop {
-            let _room = self.room(effort, false).await?;
+            let _room = self.room(effort).await?;
             // A listing has no deadline, but must not wait forever for a silent node.
-            let time = self.time_left(effort).min(if effort.is_listing { PAGE_TIMEOUT } else { Duration::MAX });
+            let time_max = if effort.queue == Queue::Listings { PAGE_TIMEOUT } else { Duration::MAX };
+            let time = self.time_left(effort).min(time_max);
             let Err(error) = self.database.write(mutation, effort.consistency, time).await else {
                 work::note_written(mutation.changes.len() as u64);
                 self.hints.count_deletions(mutation);
@@ -276,7 +291,7 @@ impl Stream {
     async fn page(&mut self, requests: &Requests, effort: Effort) -> Result<Page, StoreError> {
         let (mut failed, mut timed_out) = (0, 0);
         loop {
-            let _room = requests.room(effort, true).await?;
+            let _room = requests.room(effort).await?;
             let query = Query { page_rows_max: self.size.rows, ..self.query.clone() };
             let time = requests.time_left(effort).min(PAGE_TIMEOUT);
             let reading = match effort.read_from.zip(requests.database.topology()) {

@@ -17,7 +17,7 @@ use super::listed_removals::ListedRemovals;
 use super::milestones;
 use super::precautions::{Precaution, Precautions};
 use super::reads::{Found, Reader, is_living};
-use super::requests::{Effort, in_doubt};
+use super::requests::{Effort, Queue, in_doubt};
 use super::rows::{self, ObjectChanges, StoredSibling, Surroundings};
 use super::traces::Traces;
 use super::write_order::Flight;
@@ -202,7 +202,7 @@ impl Writer {
         // The readers of a feed or of the journal look at the object only once.
         let is_followed = feeds.any() || self.reader.datacenters.is_some();
         let elsewhere =
-            Effort { consistency: consistency.max(Consistency::Quorum), read_from: None, deadline, is_listing: false };
+            Effort { consistency: consistency.max(Consistency::Quorum), read_from: None, deadline, queue: Queue::None };
         let effort = if is_followed { elsewhere } else { Effort { consistency, ..elsewhere } };
         // A write from another datacenter may have overtaken its name.
         let is_named = |cell: &Cell| found.arrived.as_ref().is_none_or(|arrived| arrived.is_caught_up(cell.dot));

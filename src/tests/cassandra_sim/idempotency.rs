@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::cluster::{Call, Cluster, Held, Message, Network, TestClock, settle};
 use super::front::Front;
-use crate::tests::requests::{counter, idempotency_key, update};
+use crate::tests::requests::{counter, fetch, idempotency_key, update};
 
 const WRITE: Message = Message::Write(Table::Objects);
 const MINUTE: Duration = Duration::from_secs(60);
@@ -24,17 +24,25 @@ async fn increment(front: &Front, key: &str) -> Result<(), String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_burst_of_reservations_does_not_make_the_running_writes_time_out() {
-    let front = &Front::start(Network::Calm).await;
-    let latency = Duration::from_millis(250);
-    front.link.delay_reads(latency);
-    front.link.delay_writes(latency);
-    let write = async |number: usize| {
-        let key = number.to_string();
-        front.ask_with(&update("counters", &key, counter(1)), &idempotency_key(&key)).await
-    };
-    let outcomes = join_all((0..10_000).map(write)).await;
-    assert_eq!(outcomes.into_iter().find_map(Result::err), None);
+async fn a_burst_of_requests_does_not_make_reservations_lapse() {
+    for (readers, writers, latency_ms) in [(0, 6_000, 400), (4_000, 10, 600)] {
+        let front = &Front::start(Network::Calm).await;
+        let latency = Duration::from_millis(latency_ms);
+        front.link.delay_reads(latency);
+        front.link.delay_writes(latency);
+        let ask = async |number: usize| {
+            let key = number.to_string();
+            if number >= readers {
+                return front.ask_with(&update("counters", &key, counter(1)), &idempotency_key(&key)).await.map(drop);
+            }
+            for _ in 0..4 {
+                front.ask(&fetch("counters", "absent")).await?;
+            }
+            Ok(())
+        };
+        let outcomes = join_all((0..readers + writers).map(ask)).await;
+        assert_eq!(outcomes.into_iter().find_map(Result::err), None, "beside {readers} readers");
+    }
 }
 
 /// Lets the first attempt time out, and loses some of its messages. Reads of a quorum then ask the replicas 0 and 1.

@@ -23,7 +23,7 @@ impl OtherDatacenters for CassandraStore {
     fn consult<'a>(&'a self, name: &'a ObjectName, register: Option<&'a CellKey>) -> StoreFuture<'a, ()> {
         Box::pin(async move {
             self.check_open()?;
-            let effort = self.reader.everywhere(self.reader.requests.quorum_within(REQUIRED_READ_TIME))?;
+            let effort = self.reader.everywhere(self.reader.requests.read_within(REQUIRED_READ_TIME))?;
             self.reader.find(name, &Selection::values_and(register), false, effort).await.map(drop).map_err(unreachable)
         })
     }
@@ -52,7 +52,7 @@ impl OtherDatacenters for CassandraStore {
     ) -> StoreFuture<'a, ()> {
         Box::pin(async move {
             let Some(datacenters) = &self.reader.datacenters else { return Ok(()) };
-            datacenters.fetch_listed(name, context, self.reader.requests.quorum_within(time_to_read(demand))).await
+            datacenters.fetch_listed(name, context, self.reader.requests.read_within(time_to_read(demand))).await
         })
     }
 
@@ -65,7 +65,7 @@ impl OtherDatacenters for CassandraStore {
         Box::pin(async move {
             let Some(datacenters) = &self.reader.datacenters else { return Ok(context.unwrap_or_default()) };
             datacenters
-                .fetch_replaced(&self.writer, name, context, self.reader.requests.quorum_within(time_to_read(demand)))
+                .fetch_replaced(&self.writer, name, context, self.reader.requests.read_within(time_to_read(demand)))
                 .await
         })
     }

@@ -103,7 +103,7 @@ pub(super) async fn replicate(
 
 async fn replicate_object(writer: &Writer, name: &ObjectName, effort: Effort) -> Result<(), StoreError> {
     let (requests, object) = (&writer.reader.requests, rows::partition(name));
-    let siblings = writer.reader.stored_siblings(name, requests.quorum_within(requests.time_left(effort))).await?;
+    let siblings = writer.reader.stored_siblings(name, requests.read_within(requests.time_left(effort))).await?;
     for sibling in siblings.iter().filter(|sibling| sibling.is_chunked()) {
         requests.repair(Stream::new(object.clone(), rows::chunk_rows(sibling.dot), PAGE_CHUNKS), effort).await?;
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -107,11 +108,12 @@ async fn resolving_an_unknown_outcome_does_not_delay_other_objects() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_conditional_write_does_not_delay_other_objects() {
+async fn conditional_writes_do_not_delay_other_objects() {
     let (network, east, _west) = two(&[Maps], true, false).await;
     network.state().remote_read_time = Duration::from_secs(2);
-    let (path, body) = (Maps.key("k"), json!({"require": [{"exists": false}], "update": {"n_counter": 1}}));
-    tokio::join!(east.request("POST", &path, None, &body), async {
+    let body = json!({"require": [{"exists": false}], "update": {"n_counter": 1}});
+    let create = async |number: usize| east.request("POST", &Maps.key(&format!("k{number}")), None, &body).await;
+    tokio::join!(join_all((0..1100).map(create)), async {
         sleep(Duration::from_millis(700)).await;
         let before = network.now();
         for key in 0..1000 {

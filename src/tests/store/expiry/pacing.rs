@@ -9,6 +9,7 @@ use crate::store::cassandra::database::{Change, DatabaseError, Part};
 use crate::support::telemetry::measure;
 use crate::support::telemetry::metrics::{EXPIRY_DELAY, Metric, OBJECTS_EXPIRED};
 use crate::tests::cassandra_sim::cluster::Call;
+use crate::tests::wait::PATIENCE;
 
 const BACKLOG: u64 = 7000;
 /// After this number of removals, the server has noticed that it is late.
@@ -16,6 +17,8 @@ const NOTICED: u64 = 2200;
 const WRITERS: u64 = 512;
 /// The writes that may run ahead of the removal.
 const BURST: u64 = 4096;
+/// The section of the expiry queue, and the kind of row that has the position of a shard.
+const POSITION_ROWS: [Part; 2] = [Part::Number(10), Part::Number(1)];
 
 fn measured(engine: &Engine, metric: &Metric) -> u64 {
     let found = engine.measures().into_iter().find(|it| it.metric.name == metric.name);
@@ -34,9 +37,12 @@ impl World {
 
     /// Advances the virtual time, which does not advance by itself while the embedded store works.
     async fn await_removals(&self, count: u64, step: Duration) {
-        let began = std::time::Instant::now();
+        let mut progress = (self.removed(), std::time::Instant::now());
         while self.removed() < count {
-            assert!(began.elapsed() < 10 * MINUTE, "the removal is stuck after {} objects", self.removed());
+            if self.removed() > progress.0 {
+                progress = (self.removed(), std::time::Instant::now());
+            }
+            assert!(progress.1.elapsed() < PATIENCE, "timed out waiting for a removal after {} objects", progress.0);
             tokio::time::advance(step).await;
         }
     }
@@ -135,7 +141,7 @@ async fn writes_do_not_wait_for_a_removal_that_keeps_failing() {
     let (failures, mut failed) = tokio::sync::watch::channel(0);
     // The removal checks objects, but can neither store its position nor delete its entries.
     let is_progress = |change: &Change| match change {
-        Change::Put { row, .. } => row.starts_with(&[10, 1].map(Part::Number)),
+        Change::Put { row, .. } => row.starts_with(&POSITION_ROWS),
         _ => true,
     };
     links[0].fail(move |call| {

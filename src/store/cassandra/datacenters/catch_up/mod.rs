@@ -31,7 +31,7 @@ use crate::store::cassandra::database::Replicas;
 use crate::store::cassandra::entries;
 use crate::store::cassandra::marked_presence;
 use crate::store::cassandra::reads::{PAGE_CHUNKS, is_living};
-use crate::store::cassandra::requests::{Effort, READ_TIME, Stream};
+use crate::store::cassandra::requests::{Effort, Queue, READ_TIME, Stream};
 use crate::store::cassandra::rows;
 use crate::store::cassandra::writer::Writer;
 use crate::support::join::{join_all, try_join_all};
@@ -121,7 +121,7 @@ impl CatchUp<'_> {
 
     /// Like a listing, the catch-up leaves most local requests to clients.
     fn local(&self) -> Effort {
-        Effort { is_listing: true, ..self.datacenters.requests.quorum_within(READ_TIME) }
+        Effort { queue: Queue::Listings, ..self.datacenters.requests.quorum_within(READ_TIME) }
     }
 
     fn everywhere(&self) -> Result<Effort, StoreError> {
@@ -192,7 +192,7 @@ impl CatchUp<'_> {
     /// Returns the event for its feed.
     async fn reconcile(&self, name: &ObjectName) -> Result<Event, StoreError> {
         let Writer { reader, names, options, changes, .. } = self.writer;
-        let marked = self.datacenters.copy(name, Effort { is_listing: false, ..Effort::LISTING }).await?;
+        let marked = self.datacenters.copy(name, Effort { queue: Queue::None, ..Effort::LISTING }).await?;
         if !marked.is_empty() {
             let (object, requests, effort) = (rows::partition(name), &self.datacenters.copying, self.everywhere()?);
             try_join_all(marked.iter().map(|row| marked_presence::purge(row, &object, requests, effort))).await?;
