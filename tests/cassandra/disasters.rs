@@ -18,7 +18,7 @@ use crate::history;
 use crate::load::Load;
 use crate::marks::SIBLINGS;
 use crate::requests::*;
-use crate::support::Server;
+use crate::support::{Server, wait_until};
 
 const SERVERS: usize = 2;
 const CLIENTS: usize = 64;
@@ -80,19 +80,20 @@ fn actor_of(server: &Server) -> ActorId {
     let name = ObjectName { bucket: BucketName::new(Some("sets".into()), "b".into()), key: key.clone().into() };
     let add = DtUpdateReq { return_body: Some(true), ..update_req("sets", &key, set(&["x"], &[])) };
     let request = Request::DtUpdate(Box::new(add));
-    let mut connection = server.connect();
-    loop {
-        match connection.ask(&request) {
-            Reply::DtUpdate(reply) => {
-                let context = CausalContext::decode(&reply.context.unwrap(), || ObjectIdentity::of(&name)).unwrap();
-                // The greatest time belongs to this write.
-                return context.entries().iter().max_by_key(|(_, time)| *time).unwrap().0;
-            }
-            // The server has no lease at the moment.
-            Reply::Error(_) => sleep(Duration::from_millis(50)),
+    let context = wait_until("the server has a lease", || {
+        let mut connection = server.connect();
+        connection.send_frame(request.code().number(), &request.encode());
+        // A server without a lease closes the connection.
+        let (code, payload) = connection.receive_or_end().ok_or("the connection was closed")?;
+        match Reply::decode(code, payload.into()).unwrap() {
+            Reply::DtUpdate(reply) => Ok(reply.context.unwrap()),
+            reply @ Reply::Error(_) => Err(format!("{reply:?}")),
             reply => panic!("{reply:?}"),
         }
-    }
+    });
+    let context = CausalContext::decode(&context, || ObjectIdentity::of(&name)).unwrap();
+    // The greatest time belongs to this write.
+    context.entries().iter().max_by_key(|(_, time)| *time).unwrap().0
 }
 
 #[test]
