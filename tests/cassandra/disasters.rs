@@ -15,7 +15,7 @@ use ombak::internals::message::generated::DtUpdateReq;
 use ombak::internals::message::{Reply, Request};
 
 use crate::history;
-use crate::load::Load;
+use crate::load::{Load, exchange};
 use crate::marks::SIBLINGS;
 use crate::requests::*;
 use crate::support::{Server, wait_until};
@@ -80,17 +80,12 @@ fn actor_of(server: &Server) -> ActorId {
     let name = ObjectName { bucket: BucketName::new(Some("sets".into()), "b".into()), key: key.clone().into() };
     let add = DtUpdateReq { return_body: Some(true), ..update_req("sets", &key, set(&["x"], &[])) };
     let request = Request::DtUpdate(Box::new(add));
-    let context = wait_until("the server has a lease", || {
-        let mut connection = server.connect();
-        connection.send_frame(request.code().number(), &request.encode());
-        // A server without a lease closes the connection.
-        let (code, payload) = connection.receive_or_end().ok_or("the connection was closed")?;
-        match Reply::decode(code, payload.into()).unwrap() {
+    let context =
+        wait_until("the server has a lease", || match exchange(&mut None, server.address, &request, &[]).unwrap() {
             Reply::DtUpdate(reply) => Ok(reply.context.unwrap()),
             reply @ Reply::Error(_) => Err(format!("{reply:?}")),
             reply => panic!("{reply:?}"),
-        }
-    });
+        });
     let context = CausalContext::decode(&context, || ObjectIdentity::of(&name)).unwrap();
     // The greatest time belongs to this write.
     context.entries().iter().max_by_key(|(_, time)| *time).unwrap().0
