@@ -108,7 +108,7 @@ failovers() {
 shared() {
     # shellcheck source=tests/suites/clients/python_env.sh
     . tests/suites/clients/python_env.sh
-    OMBAK_WHOLE_SECONDS=${OMBAK_WHOLE_SECONDS:-1800} OMBAK_WHOLE_PYTHON=$CLIENT_PYTHON CASSANDRA_HEAP=${CASSANDRA_HEAP:-4G} \
+    OMBAK_WHOLE_SECONDS=${OMBAK_WHOLE_SECONDS:-1800} OMBAK_WHOLE_PYTHON=$CLIENT_PYTHON \
         tests/cassandra/with.sh tests/support/cargo_test.sh --release --test whole -- --nocapture promises
 }
 hopping() {

@@ -43,7 +43,7 @@ client_encryption_options:
 YAML
     printf cassandra >"$CASSANDRA_DIR/password"
     # Each test has a keyspace of its own, and each table takes heap.
-    OMBAK_CASSANDRA_CONTACT_POINTS=$(CASSANDRA_HEAP=${CASSANDRA_HEAP:-2G} CASSANDRA_YAML=$CASSANDRA_DIR/more.yaml "$scripts/start.sh" 1 "$CASSANDRA_DIR/nodes") || return 1
+    OMBAK_CASSANDRA_CONTACT_POINTS=$(CASSANDRA_HEAP=${CASSANDRA_HEAP:-4G} CASSANDRA_YAML=$CASSANDRA_DIR/more.yaml "$scripts/start.sh" 1 "$CASSANDRA_DIR/nodes") || return 1
     export OMBAK_CASSANDRA_CONTACT_POINTS OMBAK_CASSANDRA_USERNAME=cassandra OMBAK_CASSANDRA_PASSWORD_FILE=$CASSANDRA_DIR/password
 }
 
