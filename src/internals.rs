@@ -154,7 +154,9 @@ pub mod session {
     pub use crate::api::pbc::session::{Connection, Ended, SessionOptions, serve};
 }
 pub mod store {
-    pub use crate::store::{CellPages, Control, Demand, Objects, OpenObject, RecordStore, Records, Snapshot, Store};
+    pub use crate::store::{
+        CellPages, CellRange, Control, Demand, Objects, OpenObject, RecordStore, Records, Snapshot, Store,
+    };
     pub mod cassandra {
         pub use crate::store::cassandra::{CassandraOptions, CassandraStore, Clock, SystemClock};
         pub mod database {

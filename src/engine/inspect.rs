@@ -14,7 +14,7 @@ use crate::domain::datatype::value::{Folder, Kind, ValueSink};
 use crate::domain::dot::Dot;
 use crate::domain::key::ObjectName;
 use crate::domain::selection::{LiveCells, Selection};
-use crate::store::{CellPages, Demand, Layout, ObjectState, OpenObject, Seen};
+use crate::store::{CellPages, CellRange, Demand, Layout, ObjectState, OpenObject, Seen};
 use crate::support::budget::Allowance;
 use crate::support::receipt::{Receipt, StoreError};
 
@@ -277,12 +277,12 @@ impl Engine {
         receipt: &mut Receipt,
     ) -> Result<PartPages, InspectError> {
         let is_from_start = from.is_none();
-        let OpenObject { values, mut pages } =
-            self.inner.open_object(name, (path.clone(), from), self.demand_of_part(name)?, receipt).await?;
+        let range = CellRange { path: path.clone(), from, keys_max };
+        let OpenObject { values, pages } =
+            self.inner.open_object(name, range, self.demand_of_part(name)?, receipt).await?;
         if values.data_type_clock().is_empty() {
             return Err(InspectError::NotFound);
         }
-        pages.expect_few(keys_max);
         if is_from_start && path.fields().is_empty() {
             return Ok(PartPages { first: None, rest: pages });
         }

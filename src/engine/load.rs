@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::clock::HybridClock;
 use super::{Engine, Inner, decode_bucket_record};
-use crate::domain::cell::{Cell, Path};
+use crate::domain::cell::Cell;
 use crate::domain::delta::Delta;
 use crate::domain::floor::Floor;
 use crate::domain::idempotency::UsedKey;
@@ -19,7 +19,7 @@ use crate::domain::presence::presence_of;
 use crate::domain::quorum::Level;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::write_budget::WritePermit;
-use crate::store::{CellPages, Demand, Store};
+use crate::store::{CellPages, CellRange, Demand, Store};
 use crate::support::receipt::{Receipt, StoreError};
 
 /// How often a write is tried while a database is overloaded or away. The same cells may be written twice.
@@ -117,7 +117,7 @@ impl Loader {
             if values.data_type_clock().is_empty() {
                 return Ok((values, None));
             }
-            Ok((values, Some(self.store.open_object(name, Path::root(), None, None, demand(), receipt).await?.pages)))
+            Ok((values, Some(self.store.open_object(name, CellRange::whole(), None, demand(), receipt).await?.pages)))
         };
         self.repeated(read).await
     }

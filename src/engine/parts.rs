@@ -12,7 +12,7 @@ use crate::domain::expiry::Expiry;
 use crate::domain::key::ObjectName;
 use crate::domain::part::{PartContext, Shown, Span, field_after, first_field, is_collection, name_after};
 use crate::domain::props::BucketProps;
-use crate::store::OpenObject;
+use crate::store::{CellRange, OpenObject};
 use crate::support::budget::{Allowance, SMALL_BYTES_MAX};
 use crate::support::receipt::{Receipt, StoreError};
 use crate::support::telemetry::operation::Operation;
@@ -162,11 +162,11 @@ impl Engine {
         // The context comes first, so that it covers nothing that the answer lacks.
         let demand = self.demand_of_part(name)?;
         let from = self.datacenters().map(|_| CellKey { path: path.clone(), element: Element::Member(member.clone()) });
-        let mut pages = self.inner.open_object(name, (path.clone(), from), demand, receipt).await?.pages;
+        let range = CellRange { path: path.clone(), keys_max: usize::from(from.is_some()), from };
+        let mut pages = self.inner.open_object(name, range, demand, receipt).await?.pages;
         let mut seen = pages.seen();
         if seen.listed().is_some_and(|listed| !listed.is_complete()) {
             // A context can list only the cells that were read.
-            pages.expect_few(1);
             pages.next().await.map_err(EngineError::from)?;
             seen = pages.seen();
         }

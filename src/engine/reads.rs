@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{EngineError, Inner};
-use crate::domain::cell::{Cell, CellKey, Path};
+use crate::domain::cell::Cell;
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
 use crate::domain::expiry::Expiry;
 use crate::domain::key::ObjectName;
 use crate::domain::selection::{LiveCells, Selection};
-use crate::store::{Ahead, CellPages, Demand, OpenObject, Seen, StoreFuture};
+use crate::store::{Ahead, CellPages, CellRange, Demand, OpenObject, Seen, StoreFuture};
 use crate::support::budget::Allowance;
 use crate::support::receipt::{Receipt, StoreError};
 
@@ -29,16 +29,16 @@ impl Inner {
         self.store.read(name, &expiry.selections(), demand, receipt).await
     }
 
-    /// Opens the cells at and under a path, without those before `from`.
+    /// Opens a range of an object.
     pub(super) fn open_object<'a>(
         &'a self,
         name: &'a ObjectName,
-        (path, from): (Path, Option<CellKey>),
+        range: CellRange,
         demand: Demand,
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, OpenObject> {
         receipt.memory.draw_on(&self.options.budget.answers, demand.timeout);
-        self.store.open_object(name, path, from, None, demand, receipt)
+        self.store.open_object(name, range, None, demand, receipt)
     }
 
     /// Opens a whole object.
@@ -48,7 +48,7 @@ impl Inner {
         demand: Demand,
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, OpenObject> {
-        self.open_object(name, (Path::root(), None), demand, receipt)
+        self.open_object(name, CellRange::whole(), demand, receipt)
     }
 
     /// Opens a whole object, whose values include [`Expiry::selections`].
@@ -61,7 +61,7 @@ impl Inner {
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, OpenObject> {
         receipt.memory.draw_on(&self.options.budget.answers, demand.timeout);
-        self.store.open_object(name, Path::root(), None, expiry.register(), demand, receipt)
+        self.store.open_object(name, CellRange::whole(), expiry.register(), demand, receipt)
     }
 
     /// Makes the next reads fail rather than wait for memory, as those must that hold the lock of an object.

@@ -87,7 +87,7 @@ pub(crate) use self::field_indexes::FieldIndexes;
 pub(crate) use self::grant::Grant;
 pub(crate) use self::local::{BulkLoad, LocalStore};
 pub(crate) use self::objects::{Ahead, DatedPosting, Layout, ObjectState, Resolve, Seen, StoreFuture};
-pub use self::objects::{CellPages, Demand, Objects, OpenObject, Snapshot};
+pub use self::objects::{CellPages, CellRange, Demand, Objects, OpenObject, Snapshot};
 pub use self::records::{RecordStore, Records};
 pub(crate) use self::shared::{
     DatacenterStatus, OtherDatacenters, PreparedClaim, Recovery, Replication, ResolveRace, Scan, SharedRecords,

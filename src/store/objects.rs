@@ -54,13 +54,12 @@ pub trait Objects: Send + Sync + 'static {
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, Seen>;
 
-    /// Opens an object, to read its data type page by page. The pages have the cells at or under `path`, without those
-    /// before `from`. The same read adds the cells of a deadline `register` to the object's values.
+    /// Opens an object, to read a range of its data type page by page. The same read adds the cells of a deadline
+    /// `register` to the object's values.
     fn open_object<'a>(
         &'a self,
         name: &'a ObjectName,
-        path: Path,
-        from: Option<CellKey>,
+        range: CellRange,
         register: Option<&'a CellKey>,
         demand: Demand,
         receipt: &'a mut Receipt,
@@ -177,6 +176,32 @@ impl Seen {
     }
 }
 
+/// The cells at and under a path.
+#[derive(Clone, Debug)]
+pub struct CellRange {
+    /// The data type, or a field in it.
+    pub path: Path,
+    /// The cells before this key are left out.
+    pub from: Option<CellKey>,
+    /// The number of keys that the caller expects to need. If it reads more, a shared store may fail with
+    /// [`StoreError::Changing`] where it would otherwise succeed.
+    pub keys_max: usize,
+}
+
+impl CellRange {
+    pub(crate) fn whole() -> Self {
+        Self::under(Path::root())
+    }
+
+    pub(crate) fn under(path: Path) -> Self {
+        Self { path, from: None, keys_max: usize::MAX }
+    }
+
+    pub(crate) fn contains(&self, key: &CellKey) -> bool {
+        key.path.is_within(&self.path) && self.from.as_ref().is_none_or(|from| key >= from)
+    }
+}
+
 /// An object that is being read. It shows the state of one moment, even if the reader takes long.
 pub struct OpenObject {
     /// The object's plain values and the presence of its data type, as [`Selection::values`] selects them.
@@ -273,10 +298,6 @@ pub trait CellPages: Send {
     fn ahead(&self) -> Ahead {
         Ahead { bytes: 0 }
     }
-
-    /// Says that the caller needs the cells of at most this many keys. If it reads more, a shared store may fail with
-    /// [`StoreError::Changing`] where it would otherwise succeed. Call this before the first page.
-    fn expect_few(&mut self, _keys: usize) {}
 
     /// Continues at `field`. The last page must have ended inside an earlier field of the same map. By default this does
     /// nothing, so the caller must ignore any cells before `field`.

@@ -2,7 +2,8 @@
 //!
 //! Cassandra has no snapshots across pages. So after each block, the heads must show that no
 //! [compound write](super::compound_writes) has happened since the read began. If one disturbs the first block, that
-//! block is read again as a single page, which each replica reads at one moment. A later block can only fail.
+//! block is read again as a single page, which each replica reads at one moment. If the object was deleted, the caller
+//! starts again. A later block can only fail.
 //!
 //! Pages can come from different quorums, and one of them may have a write that the others lack. All replicas therefore
 //! take part. If one of them is slow, the reader instead waits until a quorum has each actor's last write.
@@ -26,6 +27,7 @@ use super::sections::{CONTENT, HEADS};
 use crate::domain::cell::Path;
 use crate::domain::dot::Dot;
 use crate::domain::key::ObjectName;
+use crate::store::CellRange;
 use crate::support::receipt::StoreError;
 
 /// A block ends after this many rows or bytes. A single page of that size is still small enough to be repaired.
@@ -42,8 +44,8 @@ pub(super) struct Blocks {
     /// The place at which the next block begins, unless that is the beginning of `path`.
     pub(super) from: Option<Bytes>,
     is_ended: bool,
-    /// The size of a block in rows. A caller that needs only a few rows lowers it.
-    pub(super) rows_max: usize,
+    /// The size of a block in rows. It is lower if the caller needs only a few keys.
+    rows_max: usize,
     /// The heads that all blocks must agree with, and the state of this server before they were read.
     heads: (Beginning, Shown),
     is_first: bool,
@@ -61,31 +63,31 @@ struct Block {
 impl Blocks {
     pub(super) fn new(
         reader: Arc<Reader>,
-        (name, path, from): (ObjectName, Path, Option<Bytes>),
+        (name, range): (&ObjectName, &CellRange),
         heads: (Beginning, Shown),
         patience: Duration,
     ) -> Self {
-        let (rows_max, consistency) = (ROWS_MAX, Consistency::AllIfHealthy);
+        let rows_max = ROWS_MAX.min(range.keys_max.saturating_mul(heads.1.writers_of_content().count()));
         Self {
             reader,
-            name,
-            path,
-            from,
+            name: name.clone(),
+            path: range.path.clone(),
+            from: range.from.as_ref().map(rows::first_place),
             is_ended: false,
             rows_max,
             heads,
             is_first: true,
-            consistency,
+            consistency: Consistency::AllIfHealthy,
             memory: None,
             patience,
         }
     }
 
-    /// The next rows. The list is empty at the end.
-    pub(super) async fn next(&mut self) -> Result<Vec<Row>, StoreError> {
+    /// The next rows. The list is empty at the end. If `is_hurried`, this fails rather than wait for memory.
+    pub(super) async fn next(&mut self, is_hurried: bool) -> Result<Vec<Row>, StoreError> {
         self.memory = None;
         while !self.is_ended {
-            match Box::pin(self.read()).await {
+            match Box::pin(self.read(is_hurried)).await {
                 Ok(Block { rows, until }) => {
                     (self.is_ended, self.from, self.is_first) = (until.is_none(), until, false);
                     if !rows.is_empty() {
@@ -101,6 +103,11 @@ impl Blocks {
         Ok(Vec::new())
     }
 
+    /// Whether a delete of the object has disturbed the first block.
+    pub(super) fn is_deleted(&self) -> bool {
+        self.writers().next().is_none()
+    }
+
     fn effort(&self) -> Effort {
         Effort { consistency: self.consistency, ..self.reader.requests.read_within(self.patience) }
     }
@@ -109,13 +116,13 @@ impl Blocks {
         self.consistency == Consistency::AllIfHealthy
     }
 
-    async fn read(&mut self) -> Result<Block, StoreError> {
+    async fn read(&mut self, is_hurried: bool) -> Result<Block, StoreError> {
         let mut torn: Option<Block> = None;
         for attempt in 0..ATTEMPTS_MAX {
             self.await_last_writes().await?;
             let block = match &torn {
                 Some(torn) => self.read_at_once(torn, attempt).await?,
-                None => Some(self.read_pages().await?),
+                None => Some(self.read_pages(is_hurried).await?),
             };
             let at = self.reader.begin(&self.name);
             let after = Shown::by(&self.reader.rows(&self.name, rows::section(HEADS), self.effort()).await?)?;
@@ -136,11 +143,14 @@ impl Blocks {
             };
             match block {
                 Some(block) if is_atomic || !bounds.precautions.include(Precaution::PagesAgree) => return Ok(block),
-                _ if !self.is_first || after.writers_of_content().next().is_none() => break,
+                _ if !self.is_first => break,
                 block => torn = block.or(torn),
             }
             self.reader.requests.counters.looks_repeated.count();
             self.heads = (at, after);
+            if self.is_deleted() {
+                return Err(StoreError::Changing);
+            }
         }
         tracing::info!(bucket = ?self.name.bucket, key = ?self.name.key, "a read has failed, because its object kept changing");
         Err(StoreError::Changing)
@@ -177,7 +187,7 @@ impl Blocks {
         self.path.fields().is_empty() && self.from.is_none() && block.is_some_and(|block| block.until.is_none())
     }
 
-    async fn read_pages(&mut self) -> Result<Block, StoreError> {
+    async fn read_pages(&mut self, is_hurried: bool) -> Result<Block, StoreError> {
         let (partition, range) = (rows::partition(&self.name), self.range(None));
         let of_writer = |writer| Slice { prefix: vec![Part::Number(CONTENT), writer], ..range.clone() };
         let streams = self.writers().map(|writer| Stream::new(partition.clone(), of_writer(writer), PAGE_ROWS));
@@ -191,13 +201,15 @@ impl Blocks {
                 return Ok(Block { rows: sorted(rows), until });
             }
             if self.memory.is_none() && (rows.len() > PAGE_ROWS || bytes > BYTES_MAX / 16) {
-                let permit = timeout(self.patience, self.reader.large_blocks.clone().acquire_owned()).await;
+                let patience = if is_hurried { Duration::ZERO } else { self.patience };
+                let permit = timeout(patience, self.reader.large_blocks.clone().acquire_owned()).await;
                 self.memory = Some(permit.ok().and_then(Result::ok).ok_or(StoreError::NoMemory)?);
             }
         }
     }
 
-    /// Reads the rows of a torn block again. Returns `None` if they took several pages, or may have a part of a write.
+    /// Reads the rows of a torn block again. Returns `None` if they took several pages, may have a part of a write, or
+    /// show that the object is deleted.
     async fn read_at_once(&self, torn: &Block, attempt: usize) -> Result<Option<Block>, StoreError> {
         let (reader, partition, at) = (&self.reader, rows::partition(&self.name), self.reader.begin(&self.name));
         // The object may have grown, so each attempt allows more rows.
@@ -210,6 +222,9 @@ impl Blocks {
         let mut stream = stream.at_once();
         stream.go_on(&reader.requests, self.effort()).await?;
         let mut rows = Vec::from(stream.rows);
+        if is_whole && !rows.iter().any(|row| row.key[0] == Part::Number(HEADS)) {
+            return Ok(None);
+        }
         if is_whole && !self.is_of_all_replicas() {
             let decoded: Vec<_> = rows.iter().cloned().map(ObjectRow::read).collect::<Result<_, _>>()?;
             let shown = Shown::by(&decoded)?;

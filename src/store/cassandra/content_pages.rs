@@ -9,54 +9,83 @@ use super::database::Row;
 use super::datacenters::Arrived;
 use super::read_context::{Beginning, Shown};
 use super::reads::{Look, PAGE_ROWS, Reader};
+use super::requests::Effort;
 use super::rows;
 use crate::domain::cell::{Cell, CellKey, Element, Path};
 use crate::domain::context::CausalContext;
 use crate::domain::key::ObjectName;
 use crate::domain::listed_cells::ListedCells;
 use crate::domain::selection::LiveCells;
-use crate::store::{CellPages, OpenObject, StoreFuture};
+use crate::store::{CellPages, CellRange, OpenObject, StoreFuture};
+use crate::support::budget::Allowance;
 use crate::support::receipt::StoreError;
 
+impl Reader {
+    /// Reads an object's values with its deadline `register`, and opens a range of its content. Without `memory`, large
+    /// values are left out. Each block of content may take as long as `patience`.
+    pub(super) async fn open(
+        self: &Arc<Self>,
+        name: &ObjectName,
+        (range, register): (&CellRange, Option<&CellKey>),
+        mut memory: Option<&mut Allowance>,
+        (effort, patience): (Effort, Duration),
+    ) -> Result<OpenObject, StoreError> {
+        let is_hurried = memory.as_ref().is_some_and(|memory| memory.is_hurried());
+        loop {
+            let mut look = self.look(name, memory.as_deref_mut(), effort).await?;
+            if let Some(register) = register {
+                self.add_to_values(name, &mut look, register, effort).await?;
+            }
+            if let Some(object) = look.open(self, (name, range), patience, is_hurried).await? {
+                return Ok(object);
+            }
+            if self.requests.clock.wall() >= effort.deadline {
+                return Err(StoreError::Changing);
+            }
+        }
+    }
+}
+
 impl Look {
-    /// Returns the values, and the content at or below a path from `from` on. With `reads_ahead`, the first block of a
-    /// large content is read now.
+    /// Returns the values and a range of the content, or `None` if the object has been deleted since this look. To find
+    /// that out, it reads the first block of a large content now. If `is_hurried`, that block does not wait for memory.
     pub(super) async fn open(
         self,
         reader: &Arc<Reader>,
-        (name, path, from): (&ObjectName, Path, Option<CellKey>),
+        (name, range): (&ObjectName, &CellRange),
         patience: Duration,
-        reads_ahead: bool,
-    ) -> Result<OpenObject, StoreError> {
+        is_hurried: bool,
+    ) -> Result<Option<OpenObject>, StoreError> {
         let Self { at, shown, arrived, values, content, context } = self;
         // Without writers there is no content to read, and the context of this read is final.
         let content = content.or_else(|| shown.writers_of_content().next().is_none().then(Vec::new));
         let pages: Box<dyn CellPages> = match content {
             Some(mut cells) => {
-                cells.retain(|cell| is_in_part(cell, &path, from.as_ref()));
+                cells.retain(|cell| range.contains(&cell.key));
                 let cells = LiveCells::new(cells).all().to_vec();
                 Box::new(OnePage { cells, context })
             }
             None => {
-                let part = (name.clone(), path.clone(), from.as_ref().map(rows::first_place));
-                let (name, shown) = (name.clone(), shown.without_counts());
-                let mut blocks = Blocks::new(reader.clone(), part, (at.clone(), shown.clone()), patience);
-                let rows = if reads_ahead { blocks.next().await?.into() } else { VecDeque::new() };
+                let (name, range, shown) = (name.clone(), range.clone(), shown.without_counts());
+                let mut blocks = Blocks::new(reader.clone(), (&name, &range), (at.clone(), shown.clone()), patience);
+                let rows = match range.keys_max {
+                    0 => VecDeque::new(),
+                    _ => match blocks.next(is_hurried).await {
+                        Err(StoreError::Changing) if blocks.is_deleted() => return Ok(None),
+                        rows => rows?.into(),
+                    },
+                };
                 let remote = arrived.map(|arrived| {
                     let mut listed = arrived.empty_list();
                     arrived.list(&mut listed, &values, &context, &shown);
                     RemoteCells { arrived, first_context: context, listed, has_pages: false }
                 });
                 let reader = reader.clone();
-                Box::new(ContentPages { reader, name, path, blocks, rows, from, last_reread: None, at, shown, remote })
+                Box::new(ContentPages { reader, name, range, blocks, rows, last_reread: None, at, shown, remote })
             }
         };
-        Ok(OpenObject { values: LiveCells::new(values), pages })
+        Ok(Some(OpenObject { values: LiveCells::new(values), pages }))
     }
-}
-
-fn is_in_part(cell: &Cell, path: &Path, from: Option<&CellKey>) -> bool {
-    cell.key.path.is_within(path) && from.is_none_or(|from| cell.key >= *from)
 }
 
 /// The content of a small object.
@@ -79,11 +108,10 @@ impl CellPages for OnePage {
 struct ContentPages {
     reader: Arc<Reader>,
     name: ObjectName,
-    path: Path,
+    range: CellRange,
     blocks: Blocks,
     /// The rest of the current block.
     rows: VecDeque<Row>,
-    from: Option<CellKey>,
     /// The last register that the previous page has [read again](super::moved_registers).
     last_reread: Option<Path>,
     /// The state of this server when the heads were read, and their writes.
@@ -106,7 +134,7 @@ impl CellPages for ContentPages {
         Box::pin(async move {
             loop {
                 if self.rows.is_empty() {
-                    self.rows = self.blocks.next().await?.into();
+                    self.rows = self.blocks.next(false).await?.into();
                 }
                 // Rows with the same place stay on one page.
                 let Some(last) = self.rows.iter().take(PAGE_ROWS).next_back().map(rows::place_of) else {
@@ -124,7 +152,7 @@ impl CellPages for ContentPages {
                 let reread = self.reader.complete_registers(&self.name, &mut cells, |_| true, effort).await?;
                 self.last_reread = reread.into_iter().next_back();
                 // Count after filtering, because a skip can reread rows that were already counted.
-                cells.retain(|cell| is_in_part(cell, &self.path, self.from.as_ref()));
+                cells.retain(|cell| self.range.contains(&cell.key));
                 cells.iter().for_each(|cell| self.shown.count(cell.dot));
                 if let Some(remote) = &mut self.remote {
                     remote.arrived.list(&mut remote.listed, &cells, &remote.first_context, &self.shown);
@@ -137,12 +165,8 @@ impl CellPages for ContentPages {
         })
     }
 
-    fn expect_few(&mut self, keys: usize) {
-        self.blocks.rows_max = self.blocks.rows_max.min(keys.saturating_mul(self.shown.writers_of_content().count()));
-    }
-
     fn skip_to(&mut self, field: &Path) -> Result<(), StoreError> {
-        let from = self.from.insert(CellKey { path: field.clone(), element: Element::Presence });
+        let from = self.range.from.insert(CellKey { path: field.clone(), element: Element::Presence });
         let place = rows::first_place(from);
         self.rows.drain(..self.rows.partition_point(|row| rows::place_of(row) < place));
         self.blocks.from = self.blocks.from.take().max(Some(place));

@@ -22,7 +22,7 @@ use crate::domain::index::{IndexEntry, Term};
 use crate::domain::key::ObjectName;
 use crate::domain::query::definition::FieldIndex;
 use crate::domain::query::entries::{Affected, EntryChange, MEMBERS_MAX};
-use crate::store::{FieldIndexes, StoreFuture};
+use crate::store::{CellRange, FieldIndexes, StoreFuture};
 use crate::support::join::try_join_all;
 use crate::support::receipt::StoreError;
 
@@ -49,9 +49,8 @@ impl Writer {
         effort: Effort,
     ) -> Result<(), StoreError> {
         for set in affected.sets(cells) {
-            let look = self.reader.look(name, None, effort).await?;
-            let mut pages = look.open(&self.reader, (name, set, None), READ_TIME, false).await?.pages;
-            pages.expect_few(MEMBERS_MAX + 2);
+            let range = CellRange { keys_max: MEMBERS_MAX + 2, ..CellRange::under(set) };
+            let mut pages = self.reader.open(name, (&range, None), None, (effort, READ_TIME)).await?.pages;
             let mut take = affected.member_reader(cells);
             loop {
                 let page = pages.next().await?;

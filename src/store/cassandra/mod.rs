@@ -128,7 +128,7 @@ use self::snapshot::AllObjects;
 use self::write_order::{Flight, Flights};
 use self::writer::{WriteOptions, Writer};
 use super::write_budget::WriteBudget;
-use crate::domain::cell::{CellKey, Element, Path};
+use crate::domain::cell::{CellKey, Element};
 use crate::domain::context::CausalContext;
 use crate::domain::delta::Delta;
 use crate::domain::dot::Time;
@@ -142,9 +142,9 @@ use crate::store::change_log::ChangeLog;
 use crate::store::expiry_queue::ExpiryQueue;
 use crate::store::used_keys::UsedKeys;
 use crate::store::{
-    Control, DatedPosting, Demand, Fence, FieldIndexes, Grant, Layout, Mode, ObjectState, Objects, OpenObject,
-    OtherDatacenters, RecordStore, Records, Recovery, Resolve, Seen, SharedRecords, SharedStore, Snapshot, Store,
-    StoreFuture,
+    CellRange, Control, DatedPosting, Demand, Fence, FieldIndexes, Grant, Layout, Mode, ObjectState, Objects,
+    OpenObject, OtherDatacenters, RecordStore, Records, Recovery, Resolve, Seen, SharedRecords, SharedStore, Snapshot,
+    Store, StoreFuture,
 };
 use crate::support::join::try_join_all;
 use crate::support::receipt::{Receipt, StoreError};
@@ -734,19 +734,14 @@ impl Objects for CassandraStore {
     fn open_object<'a>(
         &'a self,
         name: &'a ObjectName,
-        path: Path,
-        from: Option<CellKey>,
+        range: CellRange,
         register: Option<&'a CellKey>,
         demand: Demand,
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, OpenObject> {
         Box::pin(async move {
-            let effort = self.effort(name, demand).await?;
-            let mut look = in_remote_store(self.reader.look(name, Some(&mut receipt.memory), effort)).await?;
-            if let Some(register) = register {
-                in_remote_store(self.reader.add_to_values(name, &mut look, register, effort)).await?;
-            }
-            look.open(&self.reader, (name, path, from), time_to_read(demand), false).await
+            let limits = (self.effort(name, demand).await?, time_to_read(demand));
+            in_remote_store(self.reader.open(name, (&range, register), Some(&mut receipt.memory), limits)).await
         })
     }
 

@@ -10,11 +10,11 @@ use super::names::Names;
 use super::reads::{Look, Reader, is_living};
 use super::records::RecordKeeper;
 use super::requests::{Effort, READ_TIME, Stream};
-use crate::domain::cell::{Cell, Path, Payload};
+use crate::domain::cell::{Cell, Payload};
 use crate::domain::dot::Time;
 use crate::domain::idempotency::UsedKey;
 use crate::domain::key::{BucketName, ObjectName};
-use crate::store::{OpenObject, RegisterOf, Snapshot, StoreFuture};
+use crate::store::{CellRange, OpenObject, RegisterOf, Snapshot, StoreFuture};
 use crate::support::budget::Allowance;
 use crate::support::join::join_all;
 use crate::support::receipt::StoreError;
@@ -23,9 +23,6 @@ use crate::support::receipt::StoreError;
 const TOGETHER: usize = 1_000;
 /// How many objects are read at the same time, without their large values.
 const OBJECTS_TOGETHER: usize = 16;
-
-/// How often an object is opened if it changes meanwhile.
-const ATTEMPTS_MAX: usize = 3;
 
 pub(super) struct AllObjects {
     reader: Arc<Reader>,
@@ -133,23 +130,20 @@ impl Snapshot for AllObjects {
         register_of: RegisterOf<'a>,
     ) -> StoreFuture<'a, Option<(ObjectName, OpenObject)>> {
         Box::pin(async move {
-            let mut attempts = 1..ATTEMPTS_MAX;
             while let Some((name, mut look)) = self.next_look(memory).await? {
                 // It may have been deleted since its name was read.
                 if !look.values.iter().any(is_living) {
-                    attempts = 1..ATTEMPTS_MAX;
                     continue;
                 }
                 if let Some(register) = register_of(&name.bucket) {
                     let effort = self.reader.requests.quorum_within(READ_TIME);
                     self.reader.add_to_values(&name, &mut look, &register, effort).await?;
                 }
-                match look.open(&self.reader, (&name, Path::root(), None), READ_TIME, true).await {
-                    Err(error @ StoreError::Changing) if attempts.next().is_some() => {
-                        self.read_ahead.push_front((name, Err(error)));
-                    }
-                    object => return Ok(Some((name, object?))),
+                if let Some(object) = look.open(&self.reader, (&name, &CellRange::whole()), READ_TIME, false).await? {
+                    return Ok(Some((name, object)));
                 }
+                // The object was deleted, but it may have been written again.
+                self.read_ahead.push_front((name, Err(StoreError::Changing)));
             }
             Ok(None)
         })

@@ -26,7 +26,7 @@ use super::tree::tables::TableCounts;
 use super::tree::view::{Range, View};
 use super::{identity, maps, metadata, unsecured};
 use crate::domain::atomix::{Change, KeyPage, MapEntry, MapKey, PageLimits, Partition};
-use crate::domain::cell::{CellKey, Path};
+use crate::domain::cell::CellKey;
 use crate::domain::delta::Delta;
 use crate::domain::dot::{ActorId, Time};
 use crate::domain::expiry::{Expiry, Lifetime};
@@ -39,8 +39,8 @@ use crate::store::maps::{MapDelta, MapStore, PartitionState, Tombstone};
 use crate::store::used_keys::{KeyCount, UsedKeys};
 use crate::store::write_budget::WriteBudget;
 use crate::store::{
-    Control, DatedPosting, Demand, Fence, FieldIndexes, Grant, Mode, ObjectState, Objects, OpenObject, RecordStore,
-    Records, Resolve, SECURITY_RECORD, Seen, Snapshot, Store, StoreFuture, values_bytes,
+    CellRange, Control, DatedPosting, Demand, Fence, FieldIndexes, Grant, Mode, ObjectState, Objects, OpenObject,
+    RecordStore, Records, Resolve, SECURITY_RECORD, Seen, Snapshot, Store, StoreFuture, values_bytes,
 };
 use crate::support::disk_reads;
 use crate::support::receipt::watermark::LogPosition;
@@ -534,8 +534,7 @@ impl Objects for EmbeddedStore {
     fn open_object<'a>(
         &'a self,
         name: &'a ObjectName,
-        path: Path,
-        from: Option<CellKey>,
+        CellRange { path, from, .. }: CellRange,
         register: Option<&'a CellKey>,
         _: Demand,
         receipt: &'a mut Receipt,

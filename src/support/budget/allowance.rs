@@ -61,6 +61,11 @@ impl Allowance {
         }
     }
 
+    /// Whether reads must fail rather than wait for memory.
+    pub(crate) fn is_hurried(&self) -> bool {
+        self.is_small || (self.reservation.has_pool() && self.patience.is_zero())
+    }
+
     /// Marks the request as a page or batch, which may use only a part of the pool's lane.
     pub(crate) fn mark_bulk(&mut self) {
         self.reservation.is_bulk = true;

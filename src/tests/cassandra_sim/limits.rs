@@ -1,8 +1,9 @@
 //! Tests large objects, long listings and bursts against the limits of the database and of time.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::api::pbc::message::generated::DtFetchReq;
+use crate::api::pbc::message::generated::{DtFetchReq, DtUpdateReq};
 use crate::api::pbc::message::{Reply, Request};
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -15,7 +16,7 @@ use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::MemberRange;
 use crate::support::receipt::Receipt;
 use crate::tests::large::{bucket_query, buckets, change, keys, members, names_in};
-use crate::tests::requests::{delete, fetch, fetch_req, get, put, update, update_with};
+use crate::tests::requests::{delete, fetch, fetch_req, get, put, update, update_req, update_with};
 use crate::tests::text;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -172,6 +173,43 @@ async fn the_first_members_of_a_set_are_read_while_another_server_keeps_replacin
     };
     let first: usize = text(&found[0]).parse().unwrap();
     assert_eq!((first % STEP, found), (0, members(first..first + 5, 8)));
+}
+
+/// Another server adds to a large set and deletes it, at every pair of moments of a request. Returns the sizes that the
+/// replies have shown, where `None` is a missing set.
+async fn sizes_during_a_delete(request: &Request) -> BTreeSet<Option<usize>> {
+    const READ: Duration = Duration::from_millis(10);
+    let [reader, writer] = &Front::two().await;
+    reader.link.delay_reads(READ);
+    let mut sizes = BTreeSet::new();
+    for (added, deleted) in (0..8).flat_map(|added| (0..8).map(move |deleted| (added, deleted))) {
+        add(writer, &members(0..1_100, 8), 1_100).await;
+        let writing = async {
+            sleep(READ * added + READ / 2).await;
+            add(writer, &members(1_100..1_102, 8), 2).await;
+            sleep(READ * deleted).await;
+            assert_eq!(writer.outcome(&delete("sets", "k")).await, "ok");
+        };
+        sizes.insert(match tokio::join!(writing, reader.ask(request)).1.unwrap().pop() {
+            Some(Reply::DtFetch(reply)) => reply.value.map(|value| value.set_value.len()),
+            Some(Reply::DtUpdate(reply)) => Some(reply.set_value.len()),
+            reply => panic!("{reply:?}"),
+        });
+        assert_eq!(writer.outcome(&delete("sets", "k")).await, "ok");
+    }
+    sizes
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fetch_during_a_delete_shows_the_whole_set_or_none() {
+    assert_eq!(sizes_during_a_delete(&fetch("sets", "k")).await, [None, Some(1_100), Some(1_102)].into());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_update_returns_a_value_although_its_set_is_deleted_meanwhile() {
+    let addition = update_req("sets", "k", change(members(0..1, 8), Vec::new()));
+    let request = Request::DtUpdate(Box::new(DtUpdateReq { return_body: Some(true), ..addition }));
+    assert_eq!(sizes_during_a_delete(&request).await, [0, 1, 1_100, 1_102].map(Some).into());
 }
 
 #[tokio::test(start_paused = true)]

@@ -20,7 +20,7 @@ use crate::domain::quorum::Level;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::Demand;
 use crate::store::cassandra::{CassandraOptions, CassandraStore, Clock, Precautions};
-use crate::store::{Control, Objects};
+use crate::store::{CellRange, Control, Objects};
 use crate::support::receipt::{Receipt, StoreError};
 use bytes::Bytes;
 use tokio::time::Instant;
@@ -315,7 +315,7 @@ impl World {
     pub async fn fetch(&self, server: &Server) -> Result<CausalContext, StoreError> {
         let begun = Instant::now();
         let receipt = &mut Receipt::default();
-        let mut object = server.store.open_object(&name(), Path::root(), None, None, DEMAND, receipt).await?;
+        let mut object = server.store.open_object(&name(), CellRange::whole(), None, DEMAND, receipt).await?;
         let mut cells = object.values.all().to_vec();
         loop {
             let page = object.pages.next().await?;

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use crate::domain::cell::Path;
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::{Folder, Value, ValueBuilder, fold};
@@ -11,9 +10,9 @@ use crate::domain::delta::Delta;
 use crate::domain::object::{self, Delete, ObjectLimits};
 use crate::domain::props::BucketProps;
 use crate::domain::selection::Selection;
-use crate::store::Layout;
 use crate::store::Objects;
 use crate::store::embedded::{Durability, EmbeddedOptions, EmbeddedStore, RowLimits};
+use crate::store::{CellRange, Layout};
 use crate::support::receipt::Receipt;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -84,7 +83,7 @@ impl Subject {
     async fn shown(&self, data_type: DataType) -> (Value, CausalContext) {
         let mut content = self
             .store
-            .open_object(&object("k"), Path::root(), None, None, DEMAND, &mut Receipt::default())
+            .open_object(&object("k"), CellRange::whole(), None, DEMAND, &mut Receipt::default())
             .await
             .unwrap();
         let mut value = ValueBuilder::new(data_type);

@@ -27,8 +27,8 @@ use crate::store::maps::{MapDelta, MapStore, PartitionState, Tombstone};
 use crate::store::used_keys::UsedKeys;
 use crate::store::write_budget::WriteBudget;
 use crate::store::{
-    CellPages, Control, DatedPosting, Demand, Fence, FieldIndexes, Grant, Mode, ObjectState, Objects, OpenObject,
-    RecordStore, Records, Resolve, Seen, Snapshot, Store, StoreFuture,
+    CellPages, CellRange, Control, DatedPosting, Demand, Fence, FieldIndexes, Grant, Mode, ObjectState, Objects,
+    OpenObject, RecordStore, Records, Resolve, Seen, Snapshot, Store, StoreFuture,
 };
 use crate::support::receipt::{Receipt, StoreError};
 use crate::support::telemetry::health::Outage;
@@ -269,14 +269,13 @@ impl Objects for SlowStore {
     fn open_object<'a>(
         &'a self,
         name: &'a ObjectName,
-        path: Path,
-        from: Option<CellKey>,
+        range: CellRange,
         register: Option<&'a CellKey>,
         demand: Demand,
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, OpenObject> {
         slowly!(async {
-            let content = self.store.open_object(name, path, from, register, demand, receipt).await?;
+            let content = self.store.open_object(name, range, register, demand, receipt).await?;
             Ok(OpenObject { pages: Box::new(SlowPages(content.pages)), ..content })
         })
     }

@@ -23,7 +23,7 @@ use ombak::internals::domain::selection::{LiveCells, Selection};
 use ombak::internals::engine::EngineOptions;
 use ombak::internals::receipt::{Receipt, StoreError};
 use ombak::internals::store::embedded::{Disk, EmbeddedOptions, EmbeddedStore, OpenError, RowLimits, SystemDisk};
-use ombak::internals::store::{self, CellPages, Demand, Store};
+use ombak::internals::store::{self, CellPages, CellRange, Demand, Store};
 
 use super::wait_until;
 
@@ -272,7 +272,8 @@ pub async fn open_object(
     path: &Path,
     from: Option<CellKey>,
 ) -> store::OpenObject {
-    store.open_object(name, path.clone(), from, None, DEMAND, &mut Receipt::default()).await.unwrap()
+    let range = CellRange { path: path.clone(), from, keys_max: usize::MAX };
+    store.open_object(name, range, None, DEMAND, &mut Receipt::default()).await.unwrap()
 }
 
 /// The keys of the cells on the remaining pages.
