@@ -182,7 +182,7 @@ async fn sizes_during_a_delete(request: &Request) -> BTreeSet<Option<usize>> {
     let [reader, writer] = &Front::two().await;
     reader.link.delay_reads(READ);
     let mut sizes = BTreeSet::new();
-    for (added, deleted) in (0..8).flat_map(|added| (0..8).map(move |deleted| (added, deleted))) {
+    for (added, deleted) in (0..12).flat_map(|added| (0..8).map(move |deleted| (added, deleted))) {
         add(writer, &members(0..1_100, 8), 1_100).await;
         let writing = async {
             sleep(READ * added + READ / 2).await;
