@@ -19,8 +19,8 @@ pub(super) struct SharedSlots {
 
 struct Pool {
     slots: Semaphore,
-    /// Further reservations of idempotency keys wait here. A write that has its key would otherwise wait behind all of
-    /// them, and its reservation would lapse.
+    /// Further reservations of idempotency keys wait here. A write that has reserved its key would otherwise wait behind
+    /// all of them, and its reservation would lapse.
     reservations: Semaphore,
 }
 

@@ -183,8 +183,8 @@ pub struct CellRange {
     pub path: Path,
     /// The cells before this key are left out.
     pub from: Option<CellKey>,
-    /// The number of keys that the caller expects to need. If it reads more, a shared store may fail with
-    /// [`StoreError::Changing`] where it would otherwise succeed.
+    /// The number of keys that the caller expects to need. A shared store reads that many when it opens the object. If
+    /// the caller reads more, such a store may fail with [`StoreError::Changing`] where it would otherwise succeed.
     pub keys_max: usize,
 }
 

@@ -2,8 +2,8 @@
 //!
 //! Cassandra has no snapshots across pages. So after each block, the heads must show that no
 //! [compound write](super::compound_writes) has happened since the read began. If one disturbs the first block, that
-//! block is read again as a single page, which each replica reads at one moment. If the object was deleted, the caller
-//! starts again. A later block can only fail.
+//! block is read again as a single page, which each replica reads at one moment. If the heads show that the object
+//! is deleted, the caller starts again. A later block is not read again, so the read fails.
 //!
 //! Pages can come from different quorums, and one of them may have a write that the others lack. All replicas therefore
 //! take part. If one of them is slow, the reader instead waits until a quorum has each actor's last write.
@@ -103,7 +103,7 @@ impl Blocks {
         Ok(Vec::new())
     }
 
-    /// Whether a delete of the object has disturbed the first block.
+    /// Whether the latest heads show that the object is deleted.
     pub(super) fn is_deleted(&self) -> bool {
         self.writers().next().is_none()
     }

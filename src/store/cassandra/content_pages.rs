@@ -21,8 +21,9 @@ use crate::support::budget::Allowance;
 use crate::support::receipt::StoreError;
 
 impl Reader {
-    /// Reads an object's values with its deadline `register`, and opens a range of its content. Without `memory`, large
-    /// values are left out. Each block of content may take as long as `patience`.
+    /// Reads an object's values with its deadline `register`, and opens a range of its content. It starts again if the
+    /// object is deleted meanwhile. Without `memory`, large values are left out. Each block of content may take as long
+    /// as `patience`.
     pub(super) async fn open(
         self: &Arc<Self>,
         name: &ObjectName,
@@ -48,7 +49,8 @@ impl Reader {
 
 impl Look {
     /// Returns the values and a range of the content, or `None` if the object has been deleted since this look. To find
-    /// that out, it reads the first block of a large content now. If `is_hurried`, that block does not wait for memory.
+    /// that out, it reads the first block of a large content now, unless the range expects no keys. If `is_hurried`, that
+    /// block does not wait for memory.
     pub(super) async fn open(
         self,
         reader: &Arc<Reader>,

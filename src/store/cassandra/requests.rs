@@ -47,7 +47,7 @@ pub(super) struct Effort {
     pub(super) queue: Queue,
 }
 
-/// Where a request waits before it competes with all other requests.
+/// The queue in which a request waits first. It keeps one kind of request from taking all of the server's slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Queue {
     /// For the steps of writes and background tasks, which limit their own number and often have short deadlines.

@@ -24,6 +24,9 @@ const TOGETHER: usize = 1_000;
 /// How many objects are read at the same time, without their large values.
 const OBJECTS_TOGETHER: usize = 16;
 
+/// How often an object is opened if it changes meanwhile.
+const ATTEMPTS_MAX: usize = 3;
+
 pub(super) struct AllObjects {
     reader: Arc<Reader>,
     names: Arc<Names>,
@@ -130,19 +133,24 @@ impl Snapshot for AllObjects {
         register_of: RegisterOf<'a>,
     ) -> StoreFuture<'a, Option<(ObjectName, OpenObject)>> {
         Box::pin(async move {
+            let mut attempts = 1..ATTEMPTS_MAX;
             while let Some((name, mut look)) = self.next_look(memory).await? {
                 // It may have been deleted since its name was read.
                 if !look.values.iter().any(is_living) {
+                    attempts = 1..ATTEMPTS_MAX;
                     continue;
                 }
                 if let Some(register) = register_of(&name.bucket) {
                     let effort = self.reader.requests.quorum_within(READ_TIME);
                     self.reader.add_to_values(&name, &mut look, &register, effort).await?;
                 }
-                if let Some(object) = look.open(&self.reader, (&name, &CellRange::whole()), READ_TIME, false).await? {
-                    return Ok(Some((name, object)));
+                match look.open(&self.reader, (&name, &CellRange::whole()), READ_TIME, false).await {
+                    Ok(Some(object)) => return Ok(Some((name, object))),
+                    // The object was deleted, but it may have been written again.
+                    Ok(None) => {}
+                    Err(StoreError::Changing) if attempts.next().is_some() => {}
+                    Err(error) => return Err(error),
                 }
-                // The object was deleted, but it may have been written again.
                 self.read_ahead.push_front((name, Err(StoreError::Changing)));
             }
             Ok(None)

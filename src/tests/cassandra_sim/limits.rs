@@ -11,15 +11,19 @@ use tokio::time::sleep;
 
 use super::cluster::{MUTATION_BYTES_MAX, Network};
 use super::front::Front;
-use crate::domain::cell::Path;
+use crate::domain::cell::{FieldKind, FieldName, Path};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::MemberRange;
 use crate::support::receipt::Receipt;
 use crate::tests::large::{bucket_query, buckets, change, keys, members, names_in};
-use crate::tests::requests::{delete, fetch, fetch_req, get, put, update, update_req, update_with};
+use crate::tests::requests::{
+    change_numbers, delete, fetch, fetch_req, get, map, put, update, update_req, update_with,
+};
 use crate::tests::text;
 
 const SECOND: Duration = Duration::from_secs(1);
+/// The duration of a delayed read.
+const READ: Duration = Duration::from_millis(10);
 
 async fn add(front: &Front, members: &[Bytes], together: usize) {
     for adds in members.chunks(together) {
@@ -178,7 +182,6 @@ async fn the_first_members_of_a_set_are_read_while_another_server_keeps_replacin
 /// Another server adds to a large set and deletes it, at every pair of moments of a request. Returns the sizes that the
 /// replies have shown, where `None` is a missing set.
 async fn sizes_during_a_delete(request: &Request) -> BTreeSet<Option<usize>> {
-    const READ: Duration = Duration::from_millis(10);
     let [reader, writer] = &Front::two().await;
     reader.link.delay_reads(READ);
     let mut sizes = BTreeSet::new();
@@ -210,6 +213,25 @@ async fn an_update_returns_a_value_although_its_set_is_deleted_meanwhile() {
     let addition = update_req("sets", "k", change(members(0..1, 8), Vec::new()));
     let request = Request::DtUpdate(Box::new(DtUpdateReq { return_body: Some(true), ..addition }));
     assert_eq!(sizes_during_a_delete(&request).await, [0, 1, 1_100, 1_102].map(Some).into());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_field_of_a_large_map_is_missing_only_together_with_its_deleted_map() {
+    let [reader, writer] = &Front::two().await;
+    reader.link.delay_reads(READ);
+    let name = ObjectName { bucket: BucketName::new(Some("maps".into()), "b".into()), key: "k".into() };
+    let set = Path::root().child(FieldName { name: "s".into(), kind: FieldKind::Set });
+    let mut counts = BTreeSet::new();
+    for deleted in 0..12 {
+        writer.ask(&update("maps", "k", map(&[], &[change_numbers("s", 0..1_100, 0..0)]))).await.unwrap();
+        let deleting = async {
+            sleep(READ * deleted + READ / 2).await;
+            writer.ask(&delete("maps", "k")).await.unwrap();
+        };
+        let receipt = &mut Receipt::default();
+        counts.insert(format!("{:?}", tokio::join!(deleting, reader.engine.count(&name, &set, receipt)).1));
+    }
+    assert_eq!(Vec::from_iter(counts), ["Err(NotFound)", "Ok(1100)"]);
 }
 
 #[tokio::test(start_paused = true)]
