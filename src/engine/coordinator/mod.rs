@@ -230,6 +230,8 @@ impl<'a> Coordinator<'a> {
         }
         written.map_err(|error| write.failure(error))?;
         if matches!(ending, Some(Ending::Written)) && latest.is_some_and(|latest| engine.inner.clock.wall() > latest) {
+            // Another server may remove the expired object together with this update.
+            receipt.note_uncertain();
             return Err(StoreError::Unanswered { wanted: 1, had: 0 }.into());
         }
         let had_nothing_to_do = match &ending {

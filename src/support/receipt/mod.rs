@@ -85,6 +85,11 @@ impl Receipt {
         self.is_applied = true;
     }
 
+    /// Notes that the request's change may not last, so that its error does not say that it was applied.
+    pub(crate) fn note_uncertain(&mut self) {
+        self.is_applied = false;
+    }
+
     /// Whether the request has changed an object. If it fails all the same, the error must say so.
     pub(crate) fn is_applied(&self) -> bool {
         self.is_applied

@@ -306,3 +306,14 @@ async fn a_server_that_gets_its_actor_back_writes_after_the_server_that_had_it()
     let Some(Reply::DtFetch(found)) = first.ask(&fetch("counters", "k")).await.unwrap().pop() else { panic!() };
     assert_eq!(found.value.unwrap().counter_value, Some(3));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_update_that_ends_after_its_object_has_expired_has_an_unknown_outcome() {
+    let front = Front::start(Network::Calm).await;
+    front.create_type("brief", vec![Property::Datatype("counter".into()), Property::ExpireAfterMs(60_000)]).await;
+    let increment = update("brief", "k", counter(1));
+    assert_eq!(front.outcome(&increment).await, "ok");
+    sleep(Duration::from_millis(59_900)).await;
+    front.link.delay_writes(Duration::from_secs(1));
+    assert_eq!(front.outcome(&increment).await, "timeout");
+}

@@ -45,6 +45,10 @@ impl Failure {
         matches!(shape, Shape::Set { member_bytes: 1024.., .. }) && self.text.contains("have used up their memory")
     }
 
+    pub fn is_uncertain(&self) -> bool {
+        self.text.contains(r#""code":"uncertain""#)
+    }
+
     pub fn is_timeout(&self) -> bool {
         ["timeout", "memory for answers"].iter().any(|words| self.text.contains(words))
     }

@@ -25,7 +25,11 @@ pub fn outlive(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     for (visits, place) in (1..).zip([place.clone(), round.hop(place)].iter().cycle()) {
         let has_passed = SystemTime::now() > deadline + CLOCK_SLACK;
         let is_listed = Http::open(place)?.get(&format!("{keys}?prefix={key}"))?.json()?["keys"][0] == key;
-        let is_updated = write(place, "POST", path, &touch)?;
+        let is_updated = match write(place, "POST", path, &touch) {
+            // With Cassandra, an update that ends well after the deadline has an unknown outcome.
+            Err(failure) if !has_passed && failure.is_uncertain() && SystemTime::now() > deadline => continue,
+            is_updated => is_updated?,
+        };
         let map = Http::open(place)?.get(path)?.json_or_null()?;
         if has_passed {
             assert!(!is_listed && !is_updated && map.is_null(), "{path} has outlived {until}: {map}");
