@@ -216,7 +216,7 @@ async fn an_update_returns_a_value_although_its_set_is_deleted_meanwhile() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_field_of_a_large_map_is_missing_only_together_with_its_deleted_map() {
+async fn a_field_read_during_a_delete_reports_the_map_as_missing() {
     let [reader, writer] = &Front::two().await;
     reader.link.delay_reads(READ);
     let name = ObjectName { bucket: BucketName::new(Some("maps".into()), "b".into()), key: "k".into() };
