@@ -99,7 +99,8 @@ pub(crate) struct UsedKey {
 }
 
 impl UsedKey {
-    /// The fingerprint of a key that was used while a dump was made. The dump may have its write or not.
+    /// The fingerprint of a key whose write may be missing. The key was used while a dump was made, or its update may
+    /// have been removed together with an expired object.
     pub(crate) const IN_DOUBT: u64 = 0;
     /// The fingerprint of a key that no client has sent.
     const OF_DOT: u64 = u64::MAX;

@@ -120,9 +120,9 @@ pub enum EngineError {
          update_names_bytes_max"
     )]
     LargeTransaction { elements_max: usize },
-    /// The idempotency key was used during the backup from which the store was restored.
     #[error(
-        "this idempotency key was used during the backup that was restored, which may lack its write: read the object"
+        "the earlier write with this idempotency key may be missing, because it overlapped with the object's expiry or \
+         with a backup that was restored: read the object"
     )]
     KeyInDoubt,
     #[error(

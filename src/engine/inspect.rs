@@ -377,12 +377,7 @@ impl Engine {
         let presence = CellKey { path: path.clone(), element: Element::Presence };
         let keys = [Some(&root), Some(&presence), also].into_iter().flatten().cloned();
         let selections: Vec<_> = keys.map(Selection::Key).collect();
-        let demand = self.demand_of_part(name)?;
-        let mut seen = self.inner.store.read(name, &selections, demand, receipt).await?.cells;
-        // A shared store reads the root of a large object before the field, so a delete may have come in between.
-        if self.is_shared() && !seen.at(&root).is_empty() && seen.at(&presence).is_empty() {
-            seen = self.inner.store.read(name, &selections, demand, receipt).await?.cells;
-        }
+        let seen = self.inner.store.read(name, &selections, self.demand_of_part(name)?, receipt).await?.cells;
         if seen.at(&root).is_empty() {
             return Err(InspectError::NotFound);
         }

@@ -1,6 +1,7 @@
 //! The part of a store that keeps [idempotency keys](crate::domain::idempotency), and commits them with their writes.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -133,6 +134,10 @@ pub(crate) trait UsedKeys: Sync {
     fn count(&self, retention: Duration) -> usize;
 }
 
+/// The time after which another server may remove an expired object together with an update. It is known only after the
+/// object is read. If the update may have arrived later, its key is [in doubt](UsedKey::IN_DOUBT).
+pub(crate) type LatestArrival = Arc<OnceLock<Time>>;
+
 /// The right to use a key once. If it is dropped unused, the key is free again.
 pub(crate) trait Attempt: Send {
     /// Does the same as [`Objects::update`](super::Objects::update). The key is committed exactly if a delta is.
@@ -143,6 +148,11 @@ pub(crate) trait Attempt: Send {
         receipt: &'a mut Receipt,
         resolve: Resolve<'a>,
     ) -> StoreFuture<'a, ()>;
+
+    /// In a shared store, the `resolve` of an update sets this if the object can expire.
+    fn latest_arrival(&self) -> Option<LatestArrival> {
+        None
+    }
 
     /// Commits the key of a request that has ended without a delta. A refusal replaces the request's fingerprint.
     fn commit_alone<'a>(&'a mut self, refusal: Option<FinalRefusal>, receipt: &'a mut Receipt) -> StoreFuture<'a, ()>;

@@ -112,18 +112,19 @@ pub(super) struct Problem {
     condition: Option<usize>,
     /// The position of the write that made a transaction fail.
     entry: Option<usize>,
-    is_final: bool,
+    /// What is known about the write and its earlier attempts.
+    outcome: Option<&'static str>,
 }
 
 impl Problem {
     pub(super) fn new(code: Code, detail: impl Display) -> Self {
-        let detail = detail.to_string();
-        Self { code, detail, severity: Severity::None, allowed: None, condition: None, entry: None, is_final: false }
+        let (detail, outcome) = (detail.to_string(), code.outcome());
+        Self { code, detail, severity: Severity::None, allowed: None, condition: None, entry: None, outcome }
     }
 
     /// The same problem, for a refusal that is stored under the idempotency key if the write has `final=true`.
     pub(super) fn into_final(self) -> Self {
-        Self { is_final: true, ..self }
+        Self { outcome: Some("refused"), ..self }
     }
 
     pub(super) fn no_such_route() -> Self {
@@ -158,7 +159,7 @@ impl Problem {
     pub(super) fn json(&self) -> String {
         let Code(code, status) = self.code;
         let mut json = json!({ "title": status.canonical_reason(), "status": status.as_u16(), "code": code, "detail": self.detail });
-        if let Some(outcome) = self.is_final.then_some("refused").or(self.code.outcome()) {
+        if let Some(outcome) = self.outcome {
             json["outcome"] = outcome.into();
         }
         if let Some(index) = self.condition {
@@ -202,7 +203,11 @@ impl Problem {
             _ => error.with_setting(),
         };
         let problem = Self { severity: error.severity(), ..Self::new(code, detail) };
-        if error.is_final_refusal() { problem.into_final() } else { problem }
+        match error {
+            EngineError::KeyInDoubt => Self { outcome: Some("unknown"), ..problem },
+            _ if error.is_final_refusal() => problem.into_final(),
+            _ => problem,
+        }
     }
 }
 
@@ -421,4 +426,11 @@ fn index_reason(failure: &IndexFailure) -> String {
             format!("invalid value for the index `{}`", quoted(name))
         }
     }
+}
+
+#[cfg(test)]
+#[test]
+fn a_retry_whose_key_is_in_doubt_has_an_unknown_outcome() {
+    let problem: serde_json::Value = serde_json::from_str(&Problem::from(EngineError::KeyInDoubt).json()).unwrap();
+    assert_eq!(json!([problem["code"], problem["outcome"]]), json!(["conflict", "unknown"]));
 }

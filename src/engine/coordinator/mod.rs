@@ -24,6 +24,7 @@ use crate::domain::datatype::UpdateError;
 use crate::domain::datatype::condition::Conditions;
 use crate::domain::datatype::value::ValueSink;
 use crate::domain::delta::Delta;
+use crate::domain::dot::Time;
 use crate::domain::expiry::Expiry;
 use crate::domain::object::ObjectError;
 use crate::domain::precondition::Unmet;
@@ -187,11 +188,15 @@ impl<'a> Coordinator<'a> {
         self.sync = engine.inner.sync_on_write(props, write.guarantees.sync_on_write, receipt);
         let selections = select(write, change, self.assumes_alive);
         let (mut ending, mut latest, mut kept) = (None, None, None);
+        let latest_arrival = self.key.attempt().and_then(|attempt| attempt.latest_arrival());
         let resolve = |seen: LiveCells| {
             if self.assumes_alive && may_have_expired(write, &seen) {
                 return Ok(None);
             }
             latest = latest_acknowledgement(write, &seen);
+            if let (Some(latest), Some(of_key)) = (latest, &latest_arrival) {
+                of_key.get_or_init(|| Time(latest.as_micros().try_into().unwrap_or(u64::MAX)));
+            }
             match change.resolve(write, seen)? {
                 Ok(Some(delta)) if latest.is_some_and(|latest| Duration::from_micros(delta.dot.time.0) > latest) => {
                     Err(EngineError::Timeout)

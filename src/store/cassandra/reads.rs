@@ -408,18 +408,18 @@ impl Reader {
         Ok(look)
     }
 
-    /// Reads the selected cells, without a context. Without `with_values`, it leaves out large values. Writes need only
-    /// their sizes.
+    /// Reads the selected cells, without a context. Unless it `is_for_client`, it leaves out large values, because writes
+    /// need only their sizes.
     pub(super) async fn find(
         &self,
         name: &ObjectName,
         selections: &[Selection],
-        with_values: bool,
+        is_for_client: bool,
         effort: Effort,
     ) -> Result<Found, StoreError> {
         let mut attempts = ChunkReads::default();
         loop {
-            match self.find_once(name, selections, with_values, &mut attempts, effort).await {
+            match self.find_once(name, selections, is_for_client, &mut attempts, effort).await {
                 Err(error) => self.check_retry(error, &attempts, effort)?,
                 found => return found,
             }
@@ -430,7 +430,7 @@ impl Reader {
         &self,
         name: &ObjectName,
         selections: &[Selection],
-        with_values: bool,
+        is_for_client: bool,
         attempts: &mut ChunkReads,
         effort: Effort,
     ) -> Result<Found, StoreError> {
@@ -448,7 +448,7 @@ impl Reader {
         let asks_for_siblings = selections.iter().any(|selection| section(selection) == SIBLINGS);
         let siblings = match rows::siblings(&rows)? {
             _ if !asks_for_siblings => None,
-            siblings if with_values => Some(self.with_chunks(&partition, siblings, attempts, effort).await?),
+            siblings if is_for_client => Some(self.with_chunks(&partition, siblings, attempts, effort).await?),
             siblings => Some(siblings),
         };
         let mut cells: Vec<Cell> = siblings.iter().flatten().map(StoredSibling::cell).collect();
@@ -457,7 +457,13 @@ impl Reader {
         }
         if !is_whole {
             let writers: Vec<ActorId> = Shown::by(&rows)?.writers_of_content().collect();
-            cells.extend(self.find_content(name, selections, &writers, effort).await?);
+            let of_content = self.find_content(name, selections, &writers, effort).await?;
+            // The object may have been deleted after its heads were read. It must not look empty instead.
+            let may_be_deleted = is_for_client && of_content.is_empty() && !writers.is_empty();
+            if may_be_deleted && self.rows(name, rows::section(HEADS), effort).await?.is_empty() {
+                cells.retain(|cell| !cell.key.is_root_presence());
+            }
+            cells.extend(of_content);
         }
         cells.retain(|cell| selections.iter().any(|selection| selection.takes(&cell.key)));
         Ok(Found { cells, siblings, arrived, ..Found::default() })

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::clock::later;
 use super::idempotency::key_table::KeyTable;
 use super::names::Names;
 use super::reads::{Look, Reader, is_living};
@@ -23,9 +24,6 @@ use crate::support::receipt::StoreError;
 const TOGETHER: usize = 1_000;
 /// How many objects are read at the same time, without their large values.
 const OBJECTS_TOGETHER: usize = 16;
-
-/// How often an object is opened if it changes meanwhile.
-const ATTEMPTS_MAX: usize = 3;
 
 pub(super) struct AllObjects {
     reader: Arc<Reader>,
@@ -133,11 +131,12 @@ impl Snapshot for AllObjects {
         register_of: RegisterOf<'a>,
     ) -> StoreFuture<'a, Option<(ObjectName, OpenObject)>> {
         Box::pin(async move {
-            let mut attempts = 1..ATTEMPTS_MAX;
+            // The end of the further attempts to open an object that has changed while it was read.
+            let mut deadline = None;
             while let Some((name, mut look)) = self.next_look(memory).await? {
                 // It may have been deleted since its name was read.
                 if !look.values.iter().any(is_living) {
-                    attempts = 1..ATTEMPTS_MAX;
+                    deadline = None;
                     continue;
                 }
                 if let Some(register) = register_of(&name.bucket) {
@@ -146,10 +145,13 @@ impl Snapshot for AllObjects {
                 }
                 match look.open(&self.reader, (&name, &CellRange::whole()), READ_TIME, false).await {
                     Ok(Some(object)) => return Ok(Some((name, object))),
-                    // The object was deleted, but it may have been written again.
-                    Ok(None) => {}
-                    Err(StoreError::Changing) if attempts.next().is_some() => {}
+                    // A deleted object may have been written again.
+                    Ok(None) | Err(StoreError::Changing) => {}
                     Err(error) => return Err(error),
+                }
+                let now = self.reader.requests.clock.wall();
+                if now >= *deadline.get_or_insert(later(now, READ_TIME)) {
+                    return Err(StoreError::Changing);
                 }
                 self.read_ahead.push_front((name, Err(StoreError::Changing)));
             }

@@ -4,10 +4,13 @@ use std::time::Duration;
 
 use crate::store::cassandra::database::{Consistency, Database, DatabaseError, Part, Query, Slice, Table};
 use futures_util::future::join_all;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::cluster::{Call, Cluster, Held, Message, Network, TestClock, settle};
 use super::front::Front;
+use crate::api::pbc::message::Reply;
+use crate::domain::props::Property;
+use crate::engine::EngineError;
 use crate::tests::requests::{counter, fetch, idempotency_key, update};
 
 const WRITE: Message = Message::Write(Table::Objects);
@@ -92,6 +95,50 @@ async fn a_retry_needs_only_a_quorum() {
     increment(&second, "a").await.unwrap();
     increment(&second, "b").await.unwrap();
     expect_count(&second, 2).await;
+}
+
+/// Returns two servers, and a counter of 1 in the type `brief` that expires at the returned time.
+async fn with_expiring_counter() -> ([Front; 2], Instant) {
+    let fronts = Front::two().await;
+    fronts[0].create_type("brief", vec![Property::Datatype("counter".into()), Property::ExpireAfterMs(60_000)]).await;
+    sleep(MINUTE).await;
+    fronts[0].ask(&update("brief", "k", counter(1))).await.unwrap();
+    (fronts, Instant::now() + MINUTE)
+}
+
+/// Adds 10 to that counter with an idempotency key, and returns its value.
+async fn add_ten(front: &Front) -> Result<i64, String> {
+    front.ask_with(&update("brief", "k", counter(10)), &idempotency_key("a")).await?;
+    let Some(Reply::DtFetch(found)) = front.ask(&fetch("brief", "k")).await?.pop() else { panic!() };
+    Ok(found.value.unwrap().counter_value())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_does_not_succeed_if_a_slow_update_was_removed_with_its_expired_object() {
+    let ([first, second], end) = with_expiring_counter().await;
+    sleep_until(end - Duration::from_millis(2_500)).await;
+    first.link.delay_writes(Duration::from_secs(1));
+    let replacing = async {
+        sleep_until(end + Duration::from_millis(600)).await;
+        second.ask(&update("brief", "k", counter(100))).await.unwrap();
+    };
+    assert_eq!(tokio::join!(add_ten(&first), replacing).0, Err("timeout".into()));
+    assert_eq!(add_ten(&second).await, Err(EngineError::KeyInDoubt.to_string()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_finishes_a_lost_update_only_until_its_object_expires() {
+    for is_late in [false, true] {
+        let ([first, second], end) = with_expiring_counter().await;
+        let silence = DatabaseError::TimedOut { wanted: 2, had: 0 };
+        first.link.fail(move |call| matches!(call, Call::Write(..)).then(|| silence.clone()));
+        assert_eq!(add_ten(&first).await, Err("timeout".into()));
+        if is_late {
+            sleep_until(end + Duration::from_secs(1)).await;
+        }
+        second.ask(&update("brief", "k", counter(100))).await.unwrap();
+        assert_eq!(add_ten(&second).await, if is_late { Err(EngineError::KeyInDoubt.to_string()) } else { Ok(111) });
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -11,6 +11,7 @@ use crate::clients::http::Http;
 use crate::ledger::CLOCK_SLACK;
 use crate::program::Place;
 use crate::round::{OWN, Round, TICK};
+use crate::settings::SETTINGS;
 
 pub const TYPE: &str = "deadlines";
 /// The deadlines override this TTL. The feed makes the server remove expired maps within a round.
@@ -25,9 +26,11 @@ pub fn outlive(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     for (visits, place) in (1..).zip([place.clone(), round.hop(place)].iter().cycle()) {
         let has_passed = SystemTime::now() > deadline + CLOCK_SLACK;
         let is_listed = Http::open(place)?.get(&format!("{keys}?prefix={key}"))?.json()?["keys"][0] == key;
-        let is_updated = match write(place, "POST", path, &touch) {
-            // With Cassandra, an update that ends well after the deadline has an unknown outcome.
-            Err(failure) if !has_passed && failure.is_uncertain() && SystemTime::now() > deadline => continue,
+        let updated = write(place, "POST", path, &touch);
+        // With Cassandra, an update that ends well after the deadline has an unknown outcome.
+        let may_be_uncertain = SETTINGS.is_shared && !has_passed && SystemTime::now() > deadline;
+        let is_updated = match updated {
+            Err(failure) if may_be_uncertain && failure.is_uncertain() => continue,
             is_updated => is_updated?,
         };
         let map = Http::open(place)?.get(path)?.json_or_null()?;

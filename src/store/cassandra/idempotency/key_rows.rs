@@ -1,7 +1,7 @@
 //! The rows of idempotency keys. Each hour has partitions of its own, which are deleted whole. So no read passes
 //! tombstones. A key has a row for each server that has tried to use it.
 
-use bytes::{Buf, BufMut};
+use bytes::{Buf, BufMut, Bytes};
 
 use crate::domain::dot::Time;
 use crate::domain::feed::take_name;
@@ -53,6 +53,15 @@ impl Proof {
     pub(in crate::store::cassandra) fn row(&self, holder: u128) -> RowKey {
         vec![Part::Number(PROOFS), Part::Number(self.slot), blob(&[&holder.to_be_bytes()])]
     }
+
+    /// The value of the row has the write's [latest arrival](crate::store::used_keys::LatestArrival), if there is one.
+    pub(super) fn value(latest: Option<Time>) -> Bytes {
+        [1].into_iter().chain(latest.into_iter().flat_map(|latest| latest.0.to_be_bytes())).collect()
+    }
+
+    pub(super) fn latest_in(value: &[u8]) -> Option<Time> {
+        value.last_chunk().map(|latest| Time(u64::from_be_bytes(*latest)))
+    }
 }
 
 pub(in crate::store::cassandra) fn hour_of(time: Time) -> i64 {
@@ -82,6 +91,11 @@ fn blob(parts: &[&[u8]]) -> Part {
 }
 
 impl KeyRow {
+    /// The fingerprint to store, if a quorum is known to have had the write at the time `written`.
+    pub(super) fn fingerprint_at(&self, written: Time, latest: Option<Time>) -> u64 {
+        if latest.is_some_and(|latest| written > latest) { UsedKey::IN_DOUBT } else { self.key.fingerprint }
+    }
+
     /// The row of the attempt's decision. It is in the partition of this row.
     pub(super) fn decision_row(&self) -> (Partition, RowKey) {
         let attempt = blob(&[&self.key.id, &self.holder.to_be_bytes()]);

@@ -156,7 +156,7 @@ impl KeyTable {
     pub(super) async fn add(&self, rows: &[KeyRow], effort: Effort) -> Result<(), StoreError> {
         for hour in rows.iter().map(|row| hour_of(row.begun)) {
             if !self.own.lock().hours.contains(&hour) {
-                let changes = vec![mark(key_rows::hour_row(hour), self.now())];
+                let changes = vec![put(key_rows::hour_row(hour), Bytes::from_static(&[1]), self.now())];
                 self.requests().write(&Mutation { partition: key_rows::hours(), changes }, effort).await?;
                 self.own.lock().hours.insert(hour);
             }
@@ -165,10 +165,17 @@ impl KeyTable {
         self.requests().write_all(&rows.iter().map(KeyRow::mutation).collect::<Vec<_>>(), effort).await
     }
 
-    pub(super) async fn is_proven(&self, row: &KeyRow, proof: &Proof, effort: Effort) -> Result<bool, StoreError> {
+    /// The value of an attempt's proof, if its write has arrived.
+    pub(super) async fn read_proof(
+        &self,
+        row: &KeyRow,
+        proof: &Proof,
+        effort: Effort,
+    ) -> Result<Option<Bytes>, StoreError> {
         let stream = Stream::new(proof.object.clone(), Slice::of(proof.row(row.holder)), PAGE_ROWS);
         let found = self.requests().rows(stream, effort).await?;
-        Ok(found.iter().flat_map(|found| &found.columns[0]).any(|column| column.time == row.begun))
+        let column = found.iter().flat_map(|found| &found.columns[0]).find(|column| column.time == row.begun);
+        Ok(column.map(|column| column.value.clone()))
     }
 
     pub(in crate::store::cassandra) async fn load(&self, keys: &[UsedKey]) -> Result<(), StoreError> {
@@ -234,13 +241,12 @@ impl KeyTable {
             let effort = self.requests().quorum_within(READ_TIME);
             stream.go_on(self.requests(), effort).await?;
             for row in stream.rows.drain(..) {
-                let mut row = KeyRow::read(row)?;
+                let row = KeyRow::read(row)?;
+                let Some(fingerprint) = self.written_fingerprint(&row, effort).await? else { continue };
                 let arrived =
                     if row.state == State::Used { row.key.time } else { later(row.begun, self.attempt_time()) };
-                if arrived > watershed {
-                    row.key.fingerprint = UsedKey::IN_DOUBT;
-                }
-                keys.extend(self.has_written(&row, effort).await?.then_some(row.key));
+                let fingerprint = if arrived > watershed { UsedKey::IN_DOUBT } else { fingerprint };
+                keys.push(UsedKey { fingerprint, ..row.key });
             }
             streams.pop_if(|stream| stream.is_ended);
         }
@@ -249,17 +255,21 @@ impl KeyTable {
         Ok(keys)
     }
 
-    async fn has_written(&self, row: &KeyRow, effort: Effort) -> Result<bool, StoreError> {
-        let State::Begun(proof) = &row.state else { return Ok(row.state == State::Used) };
-        if self.is_proven(row, proof, effort).await? {
-            return Ok(true);
+    /// The fingerprint of an attempt whose write has arrived.
+    async fn written_fingerprint(&self, row: &KeyRow, effort: Effort) -> Result<Option<u64>, StoreError> {
+        let State::Begun(proof) = &row.state else {
+            return Ok((row.state == State::Used).then_some(row.key.fingerprint));
+        };
+        if let Some(value) = self.read_proof(row, proof, effort).await? {
+            return Ok(Some(row.fingerprint_at(self.now(), Proof::latest_in(&value))));
         }
         // The proof goes once the key is noted as used.
         let again = self.attempts(&row.key.id, READ_TIME, effort).await?;
-        Ok(again.iter().any(|found| found.begun == row.begun && found.state == State::Used))
+        let used = again.iter().find(|found| found.begun == row.begun && found.state == State::Used);
+        Ok(used.map(|used| used.key.fingerprint))
     }
 }
 
-pub(super) fn mark(row: RowKey, time: Time) -> Change {
-    Change::Put { row, columns: [Some(Bytes::from_static(&[1])), None], time }
+pub(super) fn put(row: RowKey, value: Bytes, time: Time) -> Change {
+    Change::Put { row, columns: [Some(value), None], time }
 }

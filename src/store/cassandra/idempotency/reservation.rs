@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use super::decision::Decision;
 use super::key_rows::{KeyRow, Proof, State};
-use super::key_table::{KeyTable, TIMED_OUT, mark};
+use super::key_table::{KeyTable, TIMED_OUT, put};
 use crate::domain::dot::Time;
 use crate::domain::idempotency::UsedKey;
 use crate::domain::key::ObjectName;
@@ -22,7 +22,7 @@ use crate::store::cassandra::clock::{later, until};
 use crate::store::cassandra::database::{Change, Consistency, Mutation, Slice};
 use crate::store::cassandra::intent::{self, Intent};
 use crate::store::cassandra::requests::{Effort, in_doubt};
-use crate::store::used_keys::{KeyLimits, KeyedWrite};
+use crate::store::used_keys::{KeyLimits, KeyedWrite, LatestArrival};
 use crate::support::receipt::StoreError;
 use crate::support::telemetry::task;
 
@@ -47,6 +47,7 @@ pub(in crate::store::cassandra) struct Reservation {
     table: Arc<KeyTable>,
     pub(super) row: KeyRow,
     proof: Proof,
+    pub(super) latest: LatestArrival,
     may_have_written: bool,
 }
 
@@ -61,7 +62,7 @@ impl Reservation {
         if time > later(self.row.begun, self.table.reader.bounds.write_deadline) {
             return Err(TIMED_OUT);
         }
-        Ok(mark(self.proof.row(self.row.holder), self.row.begun))
+        Ok(put(self.proof.row(self.row.holder), Proof::value(self.latest.get().copied()), self.row.begun))
     }
 
     pub(in crate::store::cassandra) fn commit(&mut self) {
@@ -98,9 +99,9 @@ impl Reservation {
 
     /// Notes the key as used, once a quorum has the write. If that fails, a retry settles the attempt.
     pub(in crate::store::cassandra) fn finish(self) {
-        let written = self.table.now();
+        let times = (self.table.now(), self.latest.get().copied());
         task::spawn("the idempotency key cleanup task", async move {
-            if self.table.note_used(&self.row, &self.proof, written, self.table.effort()).await.is_ok() {
+            if self.table.note_used(&self.row, &self.proof, times, self.table.effort()).await.is_ok() {
                 self.table.free_slot(&self.proof);
             }
         });
@@ -176,7 +177,8 @@ impl KeyTable {
                     return Err(StoreError::TooManyKeys);
                 }
                 let (row, proof) = self.begin(write);
-                let reservation = Reservation { table: self.clone(), row, proof, may_have_written: false };
+                let reservation =
+                    Reservation { table: self.clone(), row, proof, latest: Arc::default(), may_have_written: false };
                 let row = &reservation.row;
                 try_join(self.add(std::slice::from_ref(row), effort), self.journal(row, row.begun)).await?;
                 let rivals = match remote_reads == RemoteReads::Always {
@@ -221,40 +223,50 @@ impl KeyTable {
         let State::Begun(proof) = &row.state else { return Ok(true) };
         let is_remote = self.is_pending_elsewhere(row);
         let mut reading = if is_remote { self.reader.everywhere(effort)? } else { effort };
-        let is_proven = if proof.has_decision && !intent::is_too_old(row.begun, self.now()) {
-            let Some(value) = Decision::of(row, self.requests(), reading).decide().await? else { return Ok(false) };
-            if value == CONDITIONAL {
+        let value = if proof.has_decision && !intent::is_too_old(row.begun, self.now()) {
+            let Some(decided) = Decision::of(row, self.requests(), reading).decide().await? else { return Ok(false) };
+            if decided == CONDITIONAL {
                 self.writer.settle_conditional(&self.claims, name, effort).await?;
                 reading = self.reader.everywhere(effort)?;
-            } else if !value.is_empty() {
-                self.writer.replay(name, Intent::decode(&value)?, effort).await?;
+            } else if !decided.is_empty() {
+                self.writer.replay(name, Intent::decode(&decided)?, effort).await?;
             }
-            self.is_proven(row, proof, reading).await?
+            self.read_proof(row, proof, reading).await?
         } else {
             // Without an intent, only all replicas together can tell whether the write has arrived.
-            let is_proven = match is_remote {
-                true => self.is_proven(row, proof, Effort { consistency: Consistency::All, ..effort }).await?,
-                false => self.reader.with_all_replicas(effort, |effort| self.is_proven(row, proof, effort)).await?,
+            let value = match is_remote {
+                true => self.read_proof(row, proof, Effort { consistency: Consistency::All, ..effort }).await?,
+                false => self.reader.with_all_replicas(effort, |effort| self.read_proof(row, proof, effort)).await?,
             };
-            if is_proven {
+            if value.is_some() {
                 self.reader.repair_everywhere(name, effort).await?;
             }
-            is_proven
+            value
         };
         if is_remote {
             // The other datacenter may just have noted the key as used, and deleted the proof.
             self.all_attempts(&row.key.id, until(row.begun, self.now()), effort).await?;
         }
-        match is_proven {
-            true => self.note_used(row, proof, self.now(), effort).await?,
-            false => self.requests().write(&KeyRow { state: State::Withdrawn, ..*row }.mutation(), effort).await?,
+        match value {
+            Some(value) => self.note_used(row, proof, (self.now(), Proof::latest_in(&value)), effort).await?,
+            None => self.requests().write(&KeyRow { state: State::Withdrawn, ..*row }.mutation(), effort).await?,
         }
         Ok(true)
     }
 
     /// A quorum has had the write at the time `written`. The proof is removed only after a quorum has the key.
-    async fn note_used(&self, row: &KeyRow, proof: &Proof, written: Time, effort: Effort) -> Result<(), StoreError> {
-        let mut used = KeyRow { key: UsedKey { time: written, ..row.key }, state: State::Used, ..*row }.mutation();
+    ///
+    /// If two servers do this, their rows have the same timestamp, so the greater value wins. A server that has found the
+    /// write in time therefore overrules one that stores [`UsedKey::IN_DOUBT`].
+    async fn note_used(
+        &self,
+        row: &KeyRow,
+        proof: &Proof,
+        (written, latest): (Time, Option<Time>),
+        effort: Effort,
+    ) -> Result<(), StoreError> {
+        let key = UsedKey { fingerprint: row.fingerprint_at(written, latest), time: written, ..row.key };
+        let mut used = KeyRow { key, state: State::Used, ..*row }.mutation();
         used.changes.push(Decision::of(row, self.requests(), effort).removal());
         self.requests().write(&used, effort).await?;
         let deletion = Change::Delete { rows: Slice::of(proof.row(row.holder)), time: row.begun };

@@ -8,7 +8,7 @@ use crate::domain::idempotency::UsedKey;
 use crate::domain::refusal::FinalRefusal;
 use crate::domain::selection::Selection;
 use crate::store::cassandra::{CassandraStore, time_to_read};
-use crate::store::used_keys::{Attempt, KeyLimits, KeyedWrite, Reserved, UsedKeys};
+use crate::store::used_keys::{Attempt, KeyLimits, KeyedWrite, LatestArrival, Reserved, UsedKeys};
 use crate::store::{Demand, Resolve, StoreFuture};
 use crate::support::receipt::{Receipt, StoreError};
 use crate::support::telemetry::work::in_remote_store;
@@ -84,21 +84,22 @@ impl Attempt for FreeKey<'_> {
         Box::pin(async move {
             let Self { store, write, limits, is_global, held } = self;
             // It has waited for a busy object. If a twin takes the key meanwhile, a retry learns of that.
-            if held.take_if(|held| held.is_stale()).is_some() {
+            if let Some(latest) = held.take_if(|held| held.is_stale()).map(|stale| stale.latest.clone()) {
                 let effort = store.reader.requests.quorum_within(store.time_to_write(demand));
                 let remote_reads = match store.reader.datacenters {
                     Some(_) if *is_global => RemoteReads::Always,
                     Some(_) => RemoteReads::Never,
                     None => RemoteReads::IfInDoubt,
                 };
-                *held = Some(
-                    in_remote_store(store.keys.reserve(*write, *limits, remote_reads, effort))
-                        .await?
-                        .or(Err(TIMED_OUT))?,
-                );
+                let reserved = in_remote_store(store.keys.reserve(*write, *limits, remote_reads, effort)).await?;
+                held.insert(reserved.or(Err(TIMED_OUT))?).latest = latest;
             }
             store.read_and_write(write.name, selections, demand, resolve, held).await
         })
+    }
+
+    fn latest_arrival(&self) -> Option<LatestArrival> {
+        self.held.as_ref().map(|held| held.latest.clone())
     }
 
     fn commit_alone<'a>(&'a mut self, refusal: Option<FinalRefusal>, _: &'a mut Receipt) -> StoreFuture<'a, ()> {
