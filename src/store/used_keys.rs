@@ -149,7 +149,7 @@ pub(crate) trait Attempt: Send {
         resolve: Resolve<'a>,
     ) -> StoreFuture<'a, ()>;
 
-    /// In a shared store, the `resolve` of an update sets this if the object can expire.
+    /// Returns the place in which the `resolve` of an update stores its latest arrival. Only a shared store has one.
     fn latest_arrival(&self) -> Option<LatestArrival> {
         None
     }

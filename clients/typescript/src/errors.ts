@@ -32,7 +32,10 @@ export class Unavailable extends NotApplied {
   override name = "Unavailable";
 }
 
-/** The write may have been applied. To apply it exactly once, repeat it with `idempotencyKey`. */
+/**
+ * The write may have been applied. To apply it exactly once, repeat it with `idempotencyKey`. If `code` is `conflict`,
+ * read the object instead.
+ */
 export class OutcomeUnknown extends OmbakError {
   override name = "OutcomeUnknown";
 

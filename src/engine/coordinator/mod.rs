@@ -432,7 +432,7 @@ fn has_grace(write: &Write<'_>) -> bool {
 #[inline]
 fn latest_acknowledgement(write: &Write<'_>, seen: &LiveCells) -> Option<Duration> {
     let (inner, end) = (&write.engine.inner, has_grace(write).then(|| end_of(write, seen))??);
-    // During a partition, an update renews an object that looks expired.
-    let is_kept = write.engine.datacenters().is_some() && inner.has_passed(Some(end));
-    end.checked_add(inner.update_grace()?).filter(|_| !is_kept)
+    let latest = end.checked_add(inner.update_grace()?);
+    // During a partition, an update renews an object that looks expired. A removal spares updates that begin this late.
+    latest.filter(|_| write.engine.datacenters().is_none() || !inner.has_passed(latest))
 }

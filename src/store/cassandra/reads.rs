@@ -409,7 +409,7 @@ impl Reader {
     }
 
     /// Reads the selected cells, without a context. Unless it `is_for_client`, it leaves out large values, because writes
-    /// need only their sizes.
+    /// need only their sizes. For a client, it also repeats a read that may have missed the content because of a write.
     pub(super) async fn find(
         &self,
         name: &ObjectName,
@@ -417,24 +417,27 @@ impl Reader {
         is_for_client: bool,
         effort: Effort,
     ) -> Result<Found, StoreError> {
-        let mut attempts = ChunkReads::default();
+        let (mut attempts, mut may_repeat) = (ChunkReads::default(), is_for_client);
         loop {
-            match self.find_once(name, selections, is_for_client, &mut attempts, effort).await {
+            match self.find_once(name, selections, (is_for_client, may_repeat), &mut attempts, effort).await {
+                Ok(Some(found)) => return Ok(found),
+                Ok(None) => may_repeat = false,
                 Err(error) => self.check_retry(error, &attempts, effort)?,
-                found => return found,
             }
         }
     }
 
+    /// Returns `None` if the read should be repeated. The heads of a large object are read before its content, which a
+    /// delete or another server's replacement may have removed in between.
     async fn find_once(
         &self,
         name: &ObjectName,
         selections: &[Selection],
-        is_for_client: bool,
+        (with_values, may_repeat): (bool, bool),
         attempts: &mut ChunkReads,
         effort: Effort,
-    ) -> Result<Found, StoreError> {
-        let Some(last_section) = selections.iter().map(section).max() else { return Ok(Found::default()) };
+    ) -> Result<Option<Found>, StoreError> {
+        let Some(last_section) = selections.iter().map(section).max() else { return Ok(Some(Found::default())) };
         let partition = rows::partition(name);
         let arrived = self.datacenters.as_ref().map(|datacenters| datacenters.arrived(name));
         let content = SelectedContent::of(selections);
@@ -448,7 +451,7 @@ impl Reader {
         let asks_for_siblings = selections.iter().any(|selection| section(selection) == SIBLINGS);
         let siblings = match rows::siblings(&rows)? {
             _ if !asks_for_siblings => None,
-            siblings if is_for_client => Some(self.with_chunks(&partition, siblings, attempts, effort).await?),
+            siblings if with_values => Some(self.with_chunks(&partition, siblings, attempts, effort).await?),
             siblings => Some(siblings),
         };
         let mut cells: Vec<Cell> = siblings.iter().flatten().map(StoredSibling::cell).collect();
@@ -458,15 +461,17 @@ impl Reader {
         if !is_whole {
             let writers: Vec<ActorId> = Shown::by(&rows)?.writers_of_content().collect();
             let of_content = self.find_content(name, selections, &writers, effort).await?;
-            // The object may have been deleted after its heads were read. It must not look empty instead.
-            let may_be_deleted = is_for_client && of_content.is_empty() && !writers.is_empty();
-            if may_be_deleted && self.rows(name, rows::section(HEADS), effort).await?.is_empty() {
-                cells.retain(|cell| !cell.key.is_root_presence());
+            if may_repeat && of_content.is_empty() && !writers.is_empty() {
+                let heads = self.rows(name, rows::section(HEADS), effort).await?;
+                let earlier_heads = rows.iter().filter(|row| row.section == HEADS);
+                if earlier_heads.map(ObjectRow::dot).ne(heads.iter().map(ObjectRow::dot)) {
+                    return Ok(None);
+                }
             }
             cells.extend(of_content);
         }
         cells.retain(|cell| selections.iter().any(|selection| selection.takes(&cell.key)));
-        Ok(Found { cells, siblings, arrived, ..Found::default() })
+        Ok(Some(Found { cells, siblings, arrived, ..Found::default() }))
     }
 
     /// Reads the selected cells of a large content, and the presence of selected registers.

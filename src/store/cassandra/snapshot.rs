@@ -131,7 +131,7 @@ impl Snapshot for AllObjects {
         register_of: RegisterOf<'a>,
     ) -> StoreFuture<'a, Option<(ObjectName, OpenObject)>> {
         Box::pin(async move {
-            // The end of the further attempts to open an object that has changed while it was read.
+            // An object that changes while it is read is opened again until this time.
             let mut deadline = None;
             while let Some((name, mut look)) = self.next_look(memory).await? {
                 // It may have been deleted since its name was read.

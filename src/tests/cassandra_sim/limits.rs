@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::api::pbc::message::generated::map_field::MapFieldType;
 use crate::api::pbc::message::generated::{DtFetchReq, DtUpdateReq};
 use crate::api::pbc::message::{Reply, Request};
 use bytes::Bytes;
@@ -17,7 +18,7 @@ use crate::engine::MemberRange;
 use crate::support::receipt::Receipt;
 use crate::tests::large::{bucket_query, buckets, change, keys, members, names_in};
 use crate::tests::requests::{
-    change_numbers, delete, fetch, fetch_req, get, map, put, update, update_req, update_with,
+    change_numbers, delete, fetch, fetch_req, field, get, map, put, update, update_req, update_with,
 };
 use crate::tests::text;
 
@@ -215,23 +216,36 @@ async fn an_update_returns_a_value_although_its_set_is_deleted_meanwhile() {
     assert_eq!(sizes_during_a_delete(&request).await, [0, 1, 1_100, 1_102].map(Some).into());
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_field_read_during_a_delete_reports_the_map_as_missing() {
+/// Another server sends a request for a large map, at every moment of a read that counts the members of its set `s`.
+/// Returns the different results.
+async fn counts_during(request: &Request) -> Vec<String> {
     let [reader, writer] = &Front::two().await;
     reader.link.delay_reads(READ);
     let name = ObjectName { bucket: BucketName::new(Some("maps".into()), "b".into()), key: "k".into() };
     let set = Path::root().child(FieldName { name: "s".into(), kind: FieldKind::Set });
     let mut counts = BTreeSet::new();
-    for deleted in 0..12 {
-        writer.ask(&update("maps", "k", map(&[], &[change_numbers("s", 0..1_100, 0..0)]))).await.unwrap();
-        let deleting = async {
-            sleep(READ * deleted + READ / 2).await;
-            writer.ask(&delete("maps", "k")).await.unwrap();
+    for reads in 0..12 {
+        writer.ask(&delete("maps", "k")).await.unwrap();
+        reader.ask(&update("maps", "k", map(&[], &[change_numbers("s", 0..1_100, 0..0)]))).await.unwrap();
+        let writing = async {
+            sleep(READ * reads + READ / 2).await;
+            writer.ask(request).await.unwrap();
         };
         let receipt = &mut Receipt::default();
-        counts.insert(format!("{:?}", tokio::join!(deleting, reader.engine.count(&name, &set, receipt)).1));
+        counts.insert(format!("{:?}", tokio::join!(writing, reader.engine.count(&name, &set, receipt)).1));
     }
-    assert_eq!(Vec::from_iter(counts), ["Err(NotFound)", "Ok(1100)"]);
+    Vec::from_iter(counts)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_field_read_during_a_delete_reports_the_map_as_missing() {
+    assert_eq!(counts_during(&delete("maps", "k")).await, ["Err(NotFound)", "Ok(1100)"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_field_read_during_its_replacement_finds_the_old_or_the_new_field() {
+    let replacement = map(&[field("s", MapFieldType::Set)], &[change_numbers("s", 0..1_200, 0..0)]);
+    assert_eq!(counts_during(&update("maps", "k", replacement)).await, ["Ok(1100)", "Ok(1200)"]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -27,7 +27,10 @@ class Unavailable(NotApplied):
 
 
 class OutcomeUnknown(OmbakError):
-    """The write may have been applied. To apply it exactly once, repeat it with `idempotency_key`."""
+    """The write may have been applied. To apply it exactly once, repeat it with `idempotency_key`.
+
+    If `code` is `conflict`, read the object instead.
+    """
 
     def __init__(self, message: str, code: str = "", idempotency_key: str | None = None) -> None:
         super().__init__(message, code)

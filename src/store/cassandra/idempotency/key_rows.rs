@@ -91,7 +91,7 @@ fn blob(parts: &[&[u8]]) -> Part {
 }
 
 impl KeyRow {
-    /// The fingerprint to store, if a quorum is known to have had the write at the time `written`.
+    /// The write's fingerprint, or [`UsedKey::IN_DOUBT`] if `written` is after `latest`.
     pub(super) fn fingerprint_at(&self, written: Time, latest: Option<Time>) -> u64 {
         if latest.is_some_and(|latest| written > latest) { UsedKey::IN_DOUBT } else { self.key.fingerprint }
     }

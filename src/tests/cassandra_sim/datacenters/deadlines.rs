@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::domain::props::{Property, PropsChange};
+use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::buckets::Bucket::{Maps, Siblings};
 use super::model::{CAUGHT_UP_AFTER, NOTICED_AFTER};
 use super::network::{EAST, Hints, Network, WEST};
-use super::server::{EPOCH, Server};
+use super::server::{EPOCH, SKEW, Server};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -148,6 +149,27 @@ async fn a_new_sibling_does_not_revive_an_expired_value_during_a_partition() {
     network.partition();
     sleep(NOTICED_AFTER).await;
     assert_eq!((put(None).await, east.get(&Siblings.key("k")).await.status), (503, 404));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_renewal_during_a_partition_is_not_acknowledged_if_a_removal_would_cover_it() {
+    let (network, east, _west) = two().await;
+    let properties = vec![Property::ExpireAfterMs(600_000)];
+    east.engine.buckets().update_type("Maps".into(), PropsChange { properties }).await.unwrap();
+    sleep(MINUTE).await;
+    let increment = async |key: u64| post(&east, &key.to_string(), json!({"update": {"n_counter": 1}})).await;
+    assert_eq!(join_all((0..100).map(increment)).await, [204; 100]);
+    network.partition();
+    // A removal covers the updates until one clock skew after the maps' end. Half of the updates begin before that time,
+    // and the jitter makes some of those end after it.
+    sleep(MINUTE * 10 + SKEW - Duration::from_millis(49)).await;
+    network.state().has_jitter = true;
+    let renew = async |key: u64| {
+        sleep(Duration::from_millis(key)).await;
+        increment(key).await
+    };
+    let statuses = join_all((0..100).map(renew)).await;
+    assert!(statuses[..50].contains(&503) && statuses[50..] == [204; 50], "{statuses:?}");
 }
 
 #[tokio::test(start_paused = true)]
