@@ -81,19 +81,29 @@ codes! {
     UNCERTAIN "uncertain" SERVICE_UNAVAILABLE;
 }
 
+/// What is known about a write and its earlier attempts.
+#[derive(Clone, Copy, Debug, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Outcome {
+    Refused,
+    Applied,
+    Unknown,
+    KeyUsed,
+}
+
 impl Code {
     /// What the code shows about a write and its earlier attempts. `None` means only that this attempt wrote nothing.
-    fn outcome(self) -> Option<&'static str> {
+    fn outcome(self) -> Option<Outcome> {
         match self {
             Self::PRECONDITION_FAILED
             | Self::NOT_PRESENT
             | Self::MALFORMED
             | Self::INVALID
             | Self::OVER_LIMIT
-            | Self::WRONG_TYPE => Some("refused"),
-            Self::UNCERTAIN | Self::FAULT | Self::KEY_EXPIRED => Some("unknown"),
-            Self::APPLIED => Some("applied"),
-            Self::KEY_REUSED => Some("key_used"),
+            | Self::WRONG_TYPE => Some(Outcome::Refused),
+            Self::UNCERTAIN | Self::FAULT | Self::KEY_EXPIRED => Some(Outcome::Unknown),
+            Self::APPLIED => Some(Outcome::Applied),
+            Self::KEY_REUSED => Some(Outcome::KeyUsed),
             _ => None,
         }
     }
@@ -112,8 +122,7 @@ pub(super) struct Problem {
     condition: Option<usize>,
     /// The position of the write that made a transaction fail.
     entry: Option<usize>,
-    /// What is known about the write and its earlier attempts.
-    outcome: Option<&'static str>,
+    outcome: Option<Outcome>,
 }
 
 impl Problem {
@@ -124,7 +133,7 @@ impl Problem {
 
     /// The same problem, for a refusal that is stored under the idempotency key if the write has `final=true`.
     pub(super) fn into_final(self) -> Self {
-        Self { outcome: Some("refused"), ..self }
+        Self { outcome: Some(Outcome::Refused), ..self }
     }
 
     pub(super) fn no_such_route() -> Self {
@@ -160,7 +169,7 @@ impl Problem {
         let Code(code, status) = self.code;
         let mut json = json!({ "title": status.canonical_reason(), "status": status.as_u16(), "code": code, "detail": self.detail });
         if let Some(outcome) = self.outcome {
-            json["outcome"] = outcome.into();
+            json["outcome"] = json!(outcome);
         }
         if let Some(index) = self.condition {
             json["condition"] = index.into();
@@ -204,7 +213,7 @@ impl Problem {
         };
         let problem = Self { severity: error.severity(), ..Self::new(code, detail) };
         match error {
-            EngineError::KeyInDoubt => Self { outcome: Some("unknown"), ..problem },
+            EngineError::KeyInDoubt => Self { outcome: Some(Outcome::Unknown), ..problem },
             _ if error.is_final_refusal() => problem.into_final(),
             _ => problem,
         }
